@@ -73,6 +73,7 @@ export async function openLoad(load: OpenLoad): Promise<{ delivered: Delays; ack
   const { promise, resolve } = Promise.withResolvers<void>();
   const settle = new SettleWriter();
   let settles = 0;
+  let settled = 0;
   let open = false;
   const worker = new FrameSession(port, {
     delivery({ bytes, leaseStart, bodyStart }) {
@@ -85,7 +86,10 @@ export async function openLoad(load: OpenLoad): Promise<{ delivered: Delays; ack
     after() {
       if (open) worker.write(settle.take());
       open = false;
-      if (received >= schedule.batches * batch) resolve();
+    },
+    // Only then, or the broker would deliver the last tasks again during the next measurement.
+    settled() {
+      if (++settled === settles && received >= schedule.batches * batch) resolve();
     },
   });
   const publisher = new FrameSession(port, {
