@@ -28,7 +28,7 @@ import type { HubError } from './std/errors.ts';
 import type { Logger, LogThreshold } from './std/logger.ts';
 import { stopwatch, systemClock as clock, systemRandom as random } from './std/system.ts';
 
-/** Interval between the records of a busy owner, in milliseconds. */
+/** Interval between the records of busy owners, in milliseconds. */
 const TICK_MS = 2;
 /** How often to check for silent sessions and note latencies, in milliseconds at most. */
 const ROUND_MS = 3000;

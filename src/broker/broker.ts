@@ -35,6 +35,7 @@ import { Sessions } from './sessions.ts';
 import { Shards } from './shards.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { Intake, TaskTraces } from './traces.ts';
+import { Tick } from './owner/tick.ts';
 import { Trials } from './owner/trials.ts';
 import { Turns } from './turns.ts';
 import type { Retention, Thrift } from './owner/upkeep.ts';
@@ -71,7 +72,7 @@ export interface BrokerOptions {
   readonly graceMs: number;
   /** Creates the links with other brokers, if there can be any, for this broker as an edge and as an owner. */
   readonly links?: ((edge: LinkListener, owner: LinkListener) => Links) | undefined;
-  /** Under load, the time for which an owner gathers decisions before it writes them, in milliseconds. */
+  /** Under load, the time for which owners gather decisions before they write them, in milliseconds. */
   readonly tickMs: number;
   /** How often the upkeep of each shard runs, in milliseconds. The shards take turns. Default: 1000. */
   readonly upkeepMs?: number;
@@ -171,6 +172,7 @@ export class Broker {
       },
     });
     this.intake = options.traces?.over(this.ingress) ?? this.ingress;
+    const tick = new Tick(clock, options.tickMs);
     const trials = new Trials(options.graceMs);
     const turns = new Turns(clock, options.weightOf ?? (() => 1));
     this.shards = new Shards({
@@ -182,12 +184,12 @@ export class Broker {
           shard,
           delivery,
           balance: delivery.balance,
-          tickMs: options.tickMs,
           known,
           knownIds: options.knownIds,
           graceMs: options.graceMs,
           traces: options.traces,
           throttles: options.throttles ?? (() => Throttles.none),
+          tick,
           trials,
           turns,
           strangersUntil: () => (this.current === 'starting' ? Infinity : this.sessions.strangersUntil),

@@ -2,6 +2,7 @@ import type { OwnerOptions } from '../../src/broker/owner/owner.ts';
 import { Atlas } from '../../src/core/atlas.ts';
 import { Metrics } from '../../src/obs/metrics.ts';
 import { silent } from '../../src/std/logger.ts';
+import { Tick } from '../../src/broker/owner/tick.ts';
 import { Trials } from '../../src/broker/owner/trials.ts';
 import { Turns } from '../../src/broker/turns.ts';
 import { Throttles } from '../../src/core/throttles.ts';
@@ -22,7 +23,7 @@ export function ownerOptions(
     metrics: new Metrics({ clock: options.clock, taskTypes: 10 }),
     balance: 'round-robin',
     delivery: { maxAttempts: 3, backoffInitialMs: 10, backoffMaxMs: 100, maxRunMs: 0 },
-    tickMs: 1,
+    tick: new Tick(options.clock, 1),
     known: new TextCache(64),
     knownIds: undefined,
     traces: undefined,

@@ -4,6 +4,7 @@ import type { FencedAppendsOptions } from './fenced-appends.ts';
 import { FencedAppends } from './fenced-appends.ts';
 import type { DecidedLease } from './lease-queue.ts';
 import { LeaseQueue } from './lease-queue.ts';
+import type { Tick } from './tick.ts';
 import { OwnerRecordWriter } from '../../wire/owner-record.ts';
 
 /** When a record has reached about this size, another one is begun, in bytes. */
@@ -29,8 +30,8 @@ export type Waiter = () => void;
 
 /** Options of {@link Journal}. */
 export interface JournalOptions extends FencedAppendsOptions {
-  /** Under load, decisions gather for at least this long after the last record was sent, in milliseconds. */
-  readonly tickMs: number;
+  /** Under load, decisions gather until its end. */
+  readonly tick: Tick;
   /** Returns the tag of the task if the lease still holds. */
   readonly leaseTag: (lease: DecidedLease) => number | undefined;
   /** Returns the sequence number of the last owner record that was applied. */
@@ -111,7 +112,7 @@ export class Journal {
   /** Notes a lease, which is written a little later if it still holds. */
   lease(slot: number, order: number, delivery: number, session: string, now: number): void {
     this.leases.push(slot, order, delivery, session, now);
-    if (!this.timer) this.touchIn(LEASE_MS);
+    this.touchIn(LEASE_MS);
   }
 
   /** Slots of the session's leases that are not in the log yet. */
@@ -160,29 +161,21 @@ export class Journal {
   touch(): void {
     if (this.batch.record.length > RECORD_BYTES) this.seal();
     if (this.appends.inFlight || this.closed || this.urgent) return;
-    const { clock } = this.options;
-    const wait = this.tickLeft();
     this.timer?.cancel();
+    this.timer = undefined;
     this.urgent = true;
-    if (wait > 0) this.timer = clock.after(wait, () => this.flush());
-    else {
-      this.timer = { cancel() {} };
-      clock.soon(() => this.flush());
-    }
+    if (this.gathers) this.options.tick.atEnd(() => this.flush());
+    else this.options.clock.soon(() => this.flush());
   }
 
-  /** How long decisions still gather, in milliseconds. Setting the clock back does not make it longer. */
-  private tickLeft(): number {
-    const { clock, tickMs } = this.options;
-    const { sentAt, sentBytes } = this.appends;
-    if (sentBytes < GATHERING_BYTES) return 0;
-    const left = sentAt + tickMs - clock.now();
-    return left <= tickMs ? left : 0;
+  /** Whether decisions wait for more. Those of a quiet shard don't, however busy the others are. */
+  private get gathers(): boolean {
+    return this.appends.sentBytes >= GATHERING_BYTES && this.options.tick.runs;
   }
 
   /** Schedules a write that is not urgent. */
   private touchIn(ms: number): void {
-    if (this.appends.inFlight || this.closed || this.timer) return;
+    if (this.timer || this.urgent || this.appends.inFlight || this.closed) return;
     this.timer = this.options.clock.after(ms, () => this.flush());
   }
 
@@ -250,6 +243,7 @@ export class Journal {
     }
     this.proving = false;
     this.appends.append(head, () => this.taken(waiters));
+    if (this.appends.sentBytes >= GATHERING_BYTES) this.options.tick.begin();
     this.keep(head);
   }
 
@@ -297,7 +291,7 @@ export class Journal {
     for (const waiter of waiters) waiter();
     // At once, because a log that commits in groups adds this record to those that waited for the last group. Prologues
     // must wait until the accepted record has been applied.
-    if (this.pressing && this.prologues.length === 0 && this.tickLeft() <= 0) this.flush();
+    if (this.pressing && this.prologues.length === 0 && !this.gathers) this.flush();
     else this.touchAgain();
   }
 }

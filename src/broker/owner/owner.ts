@@ -35,6 +35,7 @@ import { Lanes } from './lanes.ts';
 import { Mover } from './mover.ts';
 import { Parcels } from './parcels.ts';
 import { Throttling } from './throttling.ts';
+import type { Tick } from './tick.ts';
 import type { TaskTraces } from '../traces.ts';
 import { Recorder } from './recorder.ts';
 import type { Suspect, Trials } from './trials.ts';
@@ -55,7 +56,6 @@ export interface OwnerOptions {
   readonly metrics: Metrics;
   readonly balance: Balance;
   readonly delivery: DeliveryDefaults;
-  readonly tickMs: number;
   /** Caches decoded names. Shared by all owners. */
   readonly known: TextCache;
   /** Number of ended tasks whose ids are remembered; `undefined`: the default of `Dedup`. */
@@ -63,7 +63,8 @@ export interface OwnerOptions {
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
   readonly throttles: () => Throttles;
-  /** Both are shared by all owners of a broker. */
+  /** These three are shared by all owners of a broker. */
+  readonly tick: Tick;
   readonly trials: Trials;
   readonly turns: Turns;
   /** How long sessions have to come back after a restart, in milliseconds. */

@@ -10,6 +10,7 @@ import { Journal } from '../../../../src/broker/owner/journal.ts';
 import { Parcels } from '../../../../src/broker/owner/parcels.ts';
 import { Agenda } from '../../../../src/broker/owner/agenda.ts';
 import { Recorder } from '../../../../src/broker/owner/recorder.ts';
+import { Tick } from '../../../../src/broker/owner/tick.ts';
 import { Trials } from '../../../../src/broker/owner/trials.ts';
 import { idKey } from '../../../../src/core/id-hash.ts';
 import { ReadyQueues } from '../../../../src/core/ready.ts';
@@ -43,7 +44,7 @@ class Desk {
     random: new SeededRandom(1),
     logger: silent,
     shard: 0,
-    tickMs: 1,
+    tick: new Tick(this.clock, 1),
     leaseTag: () => undefined,
     applied: () => this.state.ownerSequence,
     fenced: (error) => {

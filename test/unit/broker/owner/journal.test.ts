@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { Journal } from '../../../../src/broker/owner/journal.ts';
+import { Tick } from '../../../../src/broker/owner/tick.ts';
 import type { HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { readOwnerHead } from '../../../../src/wire/owner-record.ts';
@@ -10,7 +11,8 @@ import { SeededRandom } from '../../../support/random.ts';
 const SESSION = '00000000000000a1';
 
 class Desk {
-  readonly clock = new VirtualClock();
+  readonly clock: VirtualClock;
+  readonly tick: Tick;
   readonly log = new HeldLog();
   readonly told: string[] = [];
   readonly warnings: string[] = [];
@@ -20,14 +22,17 @@ class Desk {
   applied = 0;
   readonly journal: Journal;
 
-  constructor(seed = 1) {
+  /** `beside`: another shard of the same broker. */
+  constructor(seed = 1, beside?: Desk) {
+    this.clock = beside?.clock ?? new VirtualClock();
+    this.tick = beside?.tick ?? new Tick(this.clock, 3);
     this.journal = new Journal({
       log: this.log,
       clock: this.clock,
       random: new SeededRandom(seed),
       logger: { ...silent, warn: (fields) => this.warnings.push((fields as { error: string }).error) },
       shard: 1,
-      tickMs: 3,
+      tick: this.tick,
       leaseTag: ({ slot }) => (this.ended.has(slot) ? undefined : 70 + slot),
       applied: () => this.applied,
       fenced: (error) => (this.fenced = error),
@@ -35,8 +40,8 @@ class Desk {
   }
 
   /** Has begun its epoch. */
-  static open(): Desk {
-    const desk = new Desk();
+  static open(beside?: Desk): Desk {
+    const desk = new Desk(1, beside);
     desk.journal.open({ revision: 4, counter: 2 }, () => {});
     desk.store();
     return desk;
@@ -50,6 +55,14 @@ class Desk {
   finish(slot: number): void {
     this.journal.record.finish(slot, 7, slot, 1);
     this.journal.touch();
+  }
+
+  /** Has written a record of many decisions, as soon as it could. */
+  getBusy(): void {
+    for (let slot = 1; slot <= 100; slot++) this.finish(slot);
+    this.clock.advance(0);
+    expect(this.written.at(-1)).toHaveLength(100);
+    this.store();
   }
 
   waiter(name: string): () => void {
@@ -104,15 +117,26 @@ describe('what is decided', () => {
 
   test('leaves at once while little comes, and waits for a tick after a record of much, not longer', () => {
     const desk = Desk.open();
-    for (let slot = 1; slot <= 100; slot++) desk.finish(slot);
-    desk.clock.advance(0);
-    expect(desk.written.at(-1)).toHaveLength(100);
-    desk.store();
+    desk.getBusy();
     desk.finish(101);
     desk.clock.advance(2);
     expect(desk.log.waiting).toBe(0);
     desk.clock.advance(1);
     expect(desk.log.waiting).toBe(1);
+  });
+
+  test('leaves together in all busy shards of a broker, and at once in a quiet one beside them', () => {
+    const first = Desk.open();
+    const [second, quiet] = [Desk.open(first), Desk.open(first)];
+    const waiting = (): number[] => [first, second, quiet].map(({ log }) => log.waiting);
+    first.getBusy();
+    first.clock.advance(2);
+    second.getBusy();
+    for (const desk of [first, second, quiet]) desk.finish(101);
+    first.clock.advance(0);
+    expect(waiting()).toEqual([0, 0, 1]);
+    first.clock.advance(1);
+    expect(waiting()).toEqual([1, 1, 1]);
   });
 
   test('is never split over two records, however much there is', () => {
