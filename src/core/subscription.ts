@@ -14,8 +14,11 @@ export interface Attachment {
   /** The maximum number of tasks that it may hold at a time. */
   window: number;
   inFlight: number;
-  /** Whether it is in the rotation of its mailbox. Maintained by {@link Subscriptions}. */
-  rotating: boolean;
+  /** Its index among the workers or the listeners of its mailbox. Maintained by {@link Subscriptions}. */
+  index: number;
+  /** Its neighbours in the rotation of its mailbox, if it is in there. Maintained by {@link Subscriptions}. */
+  next: this | undefined;
+  previous: this | undefined;
 }
 
 /** How the next worker of a mailbox is chosen among those with free credit. */
@@ -24,19 +27,25 @@ export type Balance = 'round-robin' | 'capacity';
 interface Receivers<A> {
   workers: A[];
   listeners: A[];
-  /** Workers with free credit, next one first. Those that have run out are removed when they reach the front. */
-  rotation: A[];
-  /** Whether any of them accepts only some types. */
-  filtered: boolean;
+  /**
+   * The front of the rotation: a ring of the workers with free credit. Those that have run out are removed when they
+   * reach the front.
+   */
+  front: A | undefined;
+  /** How many of them accept only some types. */
+  filtered: number;
 }
 
-/** Shared by all empty lists, and never changed, see {@link joined}. */
+/** Stands for every empty list, and is never changed. */
 const NOBODY: never[] = [];
 
 /** How many workers `capacity` compares: enough to find a good one, and still fast with 100,000 workers. */
 const COMPARED = 64;
 
-/** Knows who is attached to each mailbox of a shard, and decides who gets the next task. */
+/**
+ * Knows who is attached to each mailbox of a shard, and decides who gets the next task. To come, to go and to have one's
+ * turn take the same time however many share a mailbox.
+ */
 export class Subscriptions<A extends Attachment> {
   private readonly byMailbox: (Receivers<A> | undefined)[] = [];
   private readonly byId: (A | undefined)[] = [];
@@ -58,12 +67,12 @@ export class Subscriptions<A extends Attachment> {
     const { mailbox, listener, filtered } = attachment;
     let receivers = this.byMailbox[mailbox];
     if (!receivers) {
-      receivers = { workers: NOBODY, listeners: NOBODY, rotation: NOBODY, filtered };
+      receivers = { workers: NOBODY, listeners: NOBODY, front: undefined, filtered: 0 };
       this.byMailbox[mailbox] = receivers;
     }
     if (listener) receivers.listeners = joined(receivers.listeners, attachment);
     else receivers.workers = joined(receivers.workers, attachment);
-    receivers.filtered ||= filtered;
+    if (filtered) receivers.filtered++;
     this.credited(attachment);
   }
 
@@ -72,26 +81,19 @@ export class Subscriptions<A extends Attachment> {
     this.byId[attachment.id] = undefined;
     this.free.push(attachment.id);
     const receivers = this.byMailbox[attachment.mailbox]!;
-    const { workers, listeners, rotation } = receivers;
-    const list = attachment.listener ? listeners : workers;
-    list.splice(list.indexOf(attachment), 1);
-    if (attachment.rotating) rotation.splice(rotation.indexOf(attachment), 1);
-    attachment.rotating = false;
-    if (receivers.workers.length + receivers.listeners.length === 0) {
+    if (attachment.listener) receivers.listeners = without(receivers.listeners, attachment);
+    else receivers.workers = without(receivers.workers, attachment);
+    if (attachment.next) leaveRotation(receivers, attachment);
+    if (attachment.filtered) receivers.filtered--;
+    if (receivers.workers.length + receivers.listeners.length === 0)
       this.byMailbox[attachment.mailbox] = undefined;
-      return;
-    }
-    if (attachment.filtered)
-      receivers.filtered = [...receivers.workers, ...receivers.listeners].some((one) => one.filtered);
   }
 
   /** Notes that the attachment may have free credit again. */
   credited(attachment: A): void {
     if (attachment.listener || attachment.inFlight >= attachment.window) return;
-    if (this.byId[attachment.id] !== attachment || attachment.rotating) return;
-    attachment.rotating = true;
-    const receivers = this.byMailbox[attachment.mailbox]!;
-    receivers.rotation = joined(receivers.rotation, attachment);
+    if (attachment.next === undefined && this.byId[attachment.id] === attachment)
+      enterRotation(this.byMailbox[attachment.mailbox]!, attachment);
   }
 
   get(id: number): A | undefined {
@@ -102,13 +104,18 @@ export class Subscriptions<A extends Attachment> {
     return this.byMailbox[mailbox]?.workers ?? NOBODY;
   }
 
+  /** Whether {@link workers} has any, without a look at the list, which is rarely in the processor's cache. */
+  hasWorkers(mailbox: number): boolean {
+    return this.workers(mailbox) !== NOBODY;
+  }
+
   listeners(mailbox: number): readonly A[] {
     return this.byMailbox[mailbox]?.listeners ?? NOBODY;
   }
 
   /** Whether some receiver of the mailbox accepts only some types. */
   filtered(mailbox: number): boolean {
-    return this.byMailbox[mailbox]?.filtered ?? false;
+    return (this.byMailbox[mailbox]?.filtered ?? 0) > 0;
   }
 
   /** Whether anybody is attached to the mailbox. */
@@ -121,7 +128,7 @@ export class Subscriptions<A extends Attachment> {
    * workers may ask for other types later.
    */
   serves(mailbox: number, type: string): boolean {
-    return this.workers(mailbox).length > 0 || this.listeners(mailbox).some((one) => takes(one, type));
+    return this.hasWorkers(mailbox) || this.listeners(mailbox).some((one) => takes(one, type));
   }
 
   /** The mailboxes that somebody is attached to. */
@@ -132,7 +139,9 @@ export class Subscriptions<A extends Attachment> {
   /** Whether some worker of the mailbox has free credit. */
   idle(mailbox: number): boolean {
     const receivers = this.byMailbox[mailbox];
-    return receivers !== undefined && this.front(receivers) !== undefined;
+    while (receivers?.front && receivers.front.inFlight >= receivers.front.window)
+      leaveRotation(receivers, receivers.front);
+    return receivers?.front !== undefined;
   }
 
   /**
@@ -148,57 +157,67 @@ export class Subscriptions<A extends Attachment> {
   ): A | undefined {
     const receivers = this.byMailbox[mailbox];
     if (!receivers) return undefined;
-    const { rotation } = receivers;
-    let best = -1;
+    const last = receivers.front?.previous;
+    let best: A | undefined;
     let most = 0;
-    let compared = 0;
-    let leaving = 0;
-    let at = 0;
-    while (at < rotation.length && compared < this.compared) {
-      const worker = rotation[at++]!;
+    for (let next = receivers.front, left = this.compared; next && left > 0;) {
+      const worker = next;
+      next = worker === last ? undefined : worker.next;
       const room = worker.window - worker.inFlight;
       const fits = takes(worker, type) && (suited === undefined || suited(worker));
-      if (room <= 0 || (fits && !ready(worker))) {
-        worker.rotating = false;
-        leaving++;
-        continue;
+      if (room <= 0 || (fits && !ready(worker))) leaveRotation(receivers, worker);
+      else if (fits) {
+        left--;
+        const share = room / worker.window;
+        if (share <= most) continue;
+        most = share;
+        best = worker;
       }
-      if (leaving > 0) rotation[at - 1 - leaving] = worker;
-      if (!fits) continue;
-      compared++;
-      const share = room / worker.window;
-      if (share <= most) continue;
-      most = share;
-      best = at - 1 - leaving;
     }
-    if (leaving > 0) rotation.splice(at - leaving, leaving);
-    if (best < 0) return undefined;
-    if (rotation.length === 1) return rotation[0];
-    const [worker] = rotation.splice(best, 1);
-    rotation.push(worker!);
-    return worker;
+    if (best && best.next !== best) {
+      leaveRotation(receivers, best);
+      enterRotation(receivers, best);
+    }
+    return best;
   }
+}
 
-  /** Removes workers without credit from the front of the rotation, and returns the first one that has some. */
-  private front(receivers: Receivers<A>): A | undefined {
-    const { rotation } = receivers;
-    for (;;) {
-      const worker = rotation[0];
-      if (!worker || worker.inFlight < worker.window) return worker;
-      rotation.shift();
-      worker.rotating = false;
-    }
-  }
+/** Adds a worker at the end of the rotation. */
+function enterRotation<A extends Attachment>(receivers: Receivers<A>, worker: A): void {
+  const front = (receivers.front ??= worker);
+  const last = front.previous ?? worker;
+  worker.next = front;
+  worker.previous = last;
+  last.next = front.previous = worker;
+}
+
+function leaveRotation<A extends Attachment>(receivers: Receivers<A>, worker: A): void {
+  const { next, previous } = worker;
+  next!.previous = previous;
+  previous!.next = next;
+  if (receivers.front === worker) receivers.front = next === worker ? undefined : next;
+  worker.next = worker.previous = undefined;
 }
 
 /**
  * Adds to a list. An array literal takes just the memory it needs, but an empty array that is pushed to gets room for
  * 17, and most mailboxes have a single receiver.
  */
-function joined<A>(list: A[], one: A): A[] {
+function joined<A extends Attachment>(list: A[], one: A): A[] {
+  one.index = list.length;
   if (list.length === 0) return [one];
   list.push(one);
   return list;
+}
+
+/** Removes from a list. The last one takes the place. */
+function without<A extends Attachment>(list: A[], { index }: A): A[] {
+  const last = list.pop()!;
+  if (index < list.length) {
+    list[index] = last;
+    last.index = index;
+  }
+  return list.length === 0 ? NOBODY : list;
 }
 
 /** Whether the attachment accepts tasks of that type. */

@@ -139,7 +139,9 @@ export class Consumer implements Attachment {
   readonly session: string;
   /** The same attachment at the lane of its session, or at the reply mailbox if this is the one at the lane. */
   twin: Consumer | undefined;
-  rotating = false;
+  index = 0;
+  next: this | undefined;
+  previous: this | undefined;
   /** Set when other listeners are ready for a copy and this one is not: whether they have waited long enough. */
   delay: { over: boolean } | undefined;
   private readonly credit: Credit;

@@ -226,9 +226,9 @@ export class Dispatcher {
     const { state, ready, subscriptions, lanes, endings } = this.options;
     if (ready.count(mailbox) === 0 || (this.held.size > 0 && this.held.has(mailbox))) return;
     const receivers = lanes.receiversOf(mailbox);
-    const workers = subscriptions.workers(receivers);
+    const hasWorkers = subscriptions.hasWorkers(receivers);
     const listeners = subscriptions.listeners(receivers);
-    if (workers.length === 0 && listeners.length === 0) return;
+    if (!hasWorkers && listeners.length === 0) return;
     const filtered = subscriptions.filtered(receivers) || listeners.some((one) => one.spec.taskIds.size > 0);
     // Groups that nobody takes now. Tasks of other groups that were set aside may be next.
     let blocked = filtered || ready.hasAside(mailbox) ? new Set<number>() : undefined;
@@ -259,7 +259,7 @@ export class Dispatcher {
         continue;
       }
       const type = filtered ? state.types.text(state.tasks.type[slot]!) : '';
-      if (workers.length > 0) {
+      if (hasWorkers) {
         const isSuspect = (state.tasks.flags[slot]! & Flag.suspect) !== 0;
         const suited = isSuspect ? this.takesSuspects : undefined;
         const worker = subscriptions.choose(receivers, type, this.isReady, suited);

@@ -71,7 +71,7 @@ export class Lanes {
   receiversOf(mailbox: number): number {
     const { state, subscriptions, isAway } = this.options;
     const { mailboxes } = state;
-    if (!mailboxes.isLane(mailbox) || subscriptions.workers(mailbox).length > 0) return mailbox;
+    if (!mailboxes.isLane(mailbox) || subscriptions.hasWorkers(mailbox)) return mailbox;
     const name = mailboxes.name(mailbox);
     const base = mailboxes.find(baseOf(name));
     if (base < 0 || isAway(name.slice(name.indexOf('#') + 1))) return mailbox;

@@ -442,7 +442,7 @@ export class Owner implements Applied {
     else if (tasks.kind[slot] === Kind.broadcast) this.broadcasts.waited(slot, this.now);
     else if (tasks.kind[slot] === Kind.schedule) this.schedules.due(slot, this.now);
     else if (isOverdue(this.state, slot, this.now))
-      this.endings.overdue(slot, this.subscriptions.workers(tasks.mailbox[slot]!).length > 0, this.now);
+      this.endings.overdue(slot, this.subscriptions.hasWorkers(tasks.mailbox[slot]!), this.now);
     else if (tasks.state[slot] === State.queued && !this.ready.has(slot)) this.makeReady(slot);
   }
 

@@ -6,6 +6,7 @@ import { NONE } from '../../../src/core/task-table.ts';
 
 const MAILBOX = 3;
 const always = (_: Attachment): boolean => true;
+const idOf = ({ id }: Attachment): number => id;
 
 class Desk {
   readonly subscriptions: Subscriptions<Attachment>;
@@ -23,7 +24,9 @@ class Desk {
       session: 's',
       window: 1000,
       inFlight: 0,
-      rotating: false,
+      index: 0,
+      next: undefined,
+      previous: undefined,
       ...given,
       types,
       filtered: types.size > 0,
@@ -164,6 +167,10 @@ describe('the worker that gets the next task', () => {
             if (chosen) ok(candidates.includes(chosen), 'it is not fit');
             else ok(candidates.length === 0, 'somebody was passed over');
           }
+          const { subscriptions } = desk;
+          expect(subscriptions.workers(MAILBOX).map(idOf).sort()).toEqual(workers.map(idOf).sort());
+          expect(subscriptions.hasWorkers(MAILBOX)).toBe(workers.length > 0);
+          expect(subscriptions.filtered(MAILBOX)).toBe(workers.some(({ filtered }) => filtered));
         }
       }),
       { numRuns: 300 },
