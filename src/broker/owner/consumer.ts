@@ -139,6 +139,11 @@ export class Consumer implements Attachment {
   readonly session: string;
   /** The same attachment at the lane of its session, or at the reply mailbox if this is the one at the lane. */
   twin: Consumer | undefined;
+  /**
+   * The tasks whose leases count in its window. Listing them costs every task some time, so that begins only when an
+   * attachment of its session is removed while it holds some.
+   */
+  slots: Set<number> | undefined;
   index = 0;
   next: this | undefined;
   previous: this | undefined;

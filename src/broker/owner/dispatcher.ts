@@ -88,6 +88,8 @@ export class Dispatcher {
   /** Mailboxes to look at again after {@link LOOK_MS}. */
   private readonly watched = new Set<number>();
   private readonly isReady = (consumer: Consumer): boolean => consumer.sink.ready(consumer);
+  private readonly takesMore = (worker: Consumer): boolean =>
+    this.options.holders.windows.fill(worker) && worker.sink.ready(worker);
   private readonly takesSuspects = ({ session }: Consumer): boolean =>
     this.options.trials.accepts(session, this.now);
 
@@ -262,7 +264,7 @@ export class Dispatcher {
       if (hasWorkers) {
         const isSuspect = (state.tasks.flags[slot]! & Flag.suspect) !== 0;
         const suited = isSuspect ? this.takesSuspects : undefined;
-        const worker = subscriptions.choose(receivers, type, this.isReady, suited);
+        const worker = subscriptions.choose(receivers, type, this.takesMore, suited);
         if (worker) {
           if (listeners.length > 0) this.copyTo(listeners, slot, type);
           this.handOut(slot, worker);

@@ -13,6 +13,7 @@ import { Decided } from './decisions.ts';
 import type { Journal } from './journal.ts';
 import type { DecidedLease } from './lease-queue.ts';
 import type { Trials } from './trials.ts';
+import { Windows } from './windows.ts';
 
 /** A lease with the sink of its holder, and the number of the attachment that it came through; 0: none. */
 export interface HeldLease extends LeaseName {
@@ -50,13 +51,13 @@ export interface HoldersOptions {
 export class Holders {
   /** The epoch of new leases. */
   epoch = 0;
+  readonly windows: Windows;
   private readonly options: HoldersOptions;
   private readonly state: ShardState;
   private readonly subscriptions: Subscriptions<Consumer>;
   private readonly decisions: Decisions;
   private readonly lease: Mutable<LeaseName>;
-  private readonly attachments = new Map<string, Set<Consumer>>();
-  /** Sinks of holders without an attachment, by slot. It was removed, or has not come back yet. */
+  /** Sinks of holders, by slot, if the attachment that the task came through was removed, or was at a former owner. */
   private readonly detached = new Map<number, Sink>();
   /** The agents for which these holders work, as far as that is known. */
   private readonly executors = new Map<number, string>();
@@ -72,6 +73,12 @@ export class Holders {
     this.state = options.state;
     this.subscriptions = options.subscriptions;
     this.decisions = options.decisions;
+    this.windows = new Windows({
+      tasks: options.state.tasks,
+      decisions: options.decisions,
+      heldBy: (session) => this.heldBy(session),
+      consumer: (slot) => this.consumer(slot),
+    });
     this.lease = { shard: options.shard, order: 0, tag: 0, delivery: 0, epoch: 0, slot: 0 };
   }
 
@@ -79,9 +86,8 @@ export class Holders {
   take(slot: number, worker: Consumer, now: number): LeaseName {
     const { decisions } = this;
     decisions.decided[slot] = Decided.leasing;
-    decisions.holder[slot] = worker.id;
     decisions.deliveredAt[slot] = now;
-    worker.inFlight++;
+    this.windows.count(slot, worker);
     const lease = this.leaseOf(slot);
     this.options.journal.lease(slot, lease.order, lease.delivery, worker.session, now);
     this.leave(slot);
@@ -136,7 +142,7 @@ export class Holders {
       expected === 'all' || expected.get(this.state.tasks.order[slot]!) === this.delivery(slot);
     for (const slot of this.heldBy(sink.session)) if (!listed.has(slot) && isExpected(slot)) giveBack(slot);
     // What it holds counts against the windows of its attachments, including those that were made before this.
-    if (listed.size > 0) for (const consumer of this.consumersOf(sink.session)) this.claim(consumer);
+    if (listed.size > 0) for (const consumer of this.windows.of(sink.session)) this.windows.fill(consumer);
     return stale;
   }
 
@@ -168,6 +174,7 @@ export class Holders {
     this.decisions.decided[slot] = Decided.leasing;
     this.decisions.deliveredAt[slot] = now;
     this.keep(slot, sink, lease);
+    this.windows.loosen(slot, sink.session);
     const { journal } = this.options;
     if (this.resumed.has(slot)) {
       // Whatever is decided about the task from now on must come later in the log.
@@ -186,6 +193,7 @@ export class Holders {
   inherit(slot: number, now: number): void {
     const { flags, notBefore } = this.state.tasks;
     this.decisions.deliveredAt[slot] = Math.min(notBefore[slot]! || now, now);
+    this.windows.loosen(slot, this.holderOf(slot));
     this.limitRun(slot);
     if (flags[slot]! & Flag.suspect) this.tryOut(slot);
   }
@@ -237,7 +245,7 @@ export class Holders {
     this.forget(slot);
     this.options.ended(slot);
     if (!consumer) return;
-    this.decisions.holder[slot] = NONE;
+    this.windows.uncount(slot, consumer);
     consumer.settledOne(Math.max(0, now - this.decisions.deliveredAt[slot]!), now);
     this.free(consumer);
     if (consumer.twin) this.free(consumer.twin);
@@ -248,52 +256,14 @@ export class Holders {
     this.options.freed(consumer);
   }
 
-  /** The attachments of a session. */
-  consumersOf(session: string): Iterable<Consumer> {
-    return this.attachments.get(session) ?? [];
-  }
-
-  /** Adds an attachment to its session. */
-  attach(consumer: Consumer): void {
-    const consumers = this.attachments.get(consumer.session);
-    if (consumers) consumers.add(consumer);
-    else this.attachments.set(consumer.session, new Set([consumer]));
-    this.claim(consumer);
-  }
-
   /** Removes an attachment. Its session keeps the leases. Returns false if it was already removed. */
   detach(consumer: Consumer): boolean {
-    const consumers = this.attachments.get(consumer.session);
-    if (consumers?.delete(consumer) !== true) return false;
-    if (consumers.size === 0) this.attachments.delete(consumer.session);
-    if (consumer.inFlight === 0) return true;
-    this.disown(consumer);
-    // If the session has another worker in the mailbox, the leases now belong to that one.
-    const heir = [...consumers].find(({ mailbox, listener }) => mailbox === consumer.mailbox && !listener);
-    if (heir) this.claim(heir);
-    return true;
-  }
-
-  /** Leases of the mailbox that the session holds without an attachment now belong to this one. */
-  private claim(consumer: Consumer): void {
-    if (consumer.listener) return;
-    for (const slot of this.heldBy(consumer.session)) {
-      if (this.state.tasks.mailbox[slot] !== consumer.mailbox || this.decisions.holder[slot] !== NONE)
-        continue;
-      this.decisions.holder[slot] = consumer.id;
-      this.detached.delete(slot);
-      this.executors.delete(slot);
-      consumer.inFlight++;
-    }
-  }
-
-  private disown(consumer: Consumer): void {
-    for (const slot of this.heldBy(consumer.session)) {
-      if (this.decisions.holder[slot] !== consumer.id) continue;
-      this.decisions.holder[slot] = NONE;
+    const slots = this.windows.detach(consumer);
+    for (const slot of slots ?? []) {
       this.detached.set(slot, consumer.sink);
-      this.executors.set(slot, consumer.spec.agent);
+      if (!this.executors.has(slot)) this.executors.set(slot, consumer.spec.agent);
     }
+    return slots !== undefined;
   }
 
   /**
@@ -306,6 +276,7 @@ export class Holders {
 
   /** Call this when the slot is about to be free, or its task is back in its mailbox. */
   clear(slot: number): void {
+    this.consumer(slot)?.slots?.delete(slot);
     this.decisions.clear(slot);
     this.forget(slot);
   }
@@ -375,21 +346,23 @@ export class Holders {
     return this.isHeld(slot) ? this.decisions.deliveredAt[slot]! : 0;
   }
 
-  /** The attachment that the task was delivered through, if it still exists. */
+  /** The attachment in whose window the lease counts. */
   consumer(slot: number): Consumer | undefined {
     return this.subscriptions.get(this.decisions.holder[slot]!);
   }
 
   /** The agent that works on the task, or ''. */
   executor(slot: number): string {
-    return this.consumer(slot)?.spec.agent ?? this.executors.get(slot) ?? '';
+    const known = this.executors.size > 0 ? this.executors.get(slot) : undefined;
+    return known ?? this.consumer(slot)?.spec.agent ?? this.windows.agentOf(slot);
   }
 
   /** The agent for which the session takes tasks from the task's mailbox, or ''. */
   agentOf(session: string, slot: number): string {
     const mailbox = this.state.tasks.mailbox[slot];
-    const consumers = [...this.consumersOf(session)];
-    return consumers.find((one) => one.mailbox === mailbox && !one.listener)?.spec.agent ?? '';
+    for (const one of this.windows.of(session))
+      if (one.mailbox === mailbox && !one.listener) return one.spec.agent;
+    return '';
   }
 
   /** How many attempts have failed before the current one. */
@@ -421,6 +394,7 @@ export class Holders {
     if (this.executors.size > 0) this.executors.delete(slot);
     if (this.tokens.size > 0) this.tokens.delete(slot);
     if (this.resumed.size > 0) this.resumed.delete(slot);
+    this.windows.forget(slot);
   }
 
   /** Whether the holder can be reached: the task was delivered here, or the session has said that it holds it. */

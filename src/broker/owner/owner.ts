@@ -448,7 +448,7 @@ export class Owner implements Applied {
 
   // ── Who receives ─────────────────────────────────────────────────────────────────────────────
 
-  /** Subscribes to a mailbox. Leases that the session already holds there now belong to the attachment. */
+  /** Subscribes to a mailbox. Leases that the session already holds there count in the window of the attachment. */
   attach(mailbox: string, spec: ConsumerSpec, twin?: Consumer): Consumer {
     this.now = this.options.clock.now();
     this.options.turns.wanted(mailbox);
@@ -457,7 +457,7 @@ export class Owner implements Applied {
     const consumer = new Consumer(subscriptions.nextId(), state.mailboxes.acquire(name), spec, twin);
     this.subscriptions.add(consumer);
     this.audience.review(consumer.mailbox);
-    this.holders.attach(consumer);
+    this.holders.windows.attach(consumer);
     this.dispatcher.receiversChanged(consumer);
     this.resume(consumer);
     return consumer;
@@ -493,7 +493,7 @@ export class Owner implements Applied {
       if (counts) this.endings.lose(slot, killer, this.now);
       else this.endings.giveBack(slot, this.now);
     }
-    for (const consumer of this.holders.consumersOf(session)) this.detach(consumer);
+    for (const consumer of this.holders.windows.of(session)) this.detach(consumer);
     this.dispatcher.run(this.now);
   }
 

@@ -69,17 +69,6 @@ test('an attachment that went with its session can be taken away once more: othe
   expect(owner.audience.size(DEFAULT_NAMESPACE)).toBe(1);
 });
 
-test('what came through an attachment that goes counts in the window of another one of the session', () => {
-  const { owner, clock } = serving();
-  const first = owner.attach('ann', worker('000000000000000c'));
-  owner.attach('ann', { ...worker('000000000000000c'), listener: true });
-  clock.advance(100);
-  const second = owner.attach('ann', worker('000000000000000c'));
-  expect([first.inFlight, second.inFlight]).toEqual([1, 0]);
-  owner.detach(first);
-  expect(second.inFlight).toBe(1);
-});
-
 test('what a session says that it holds counts in the window of an attachment that was there before', () => {
   const { owner } = serving();
   owner.dispatcher.pause(true);
