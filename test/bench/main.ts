@@ -12,6 +12,7 @@ import { compare } from './measure/compare.ts';
 import { crowd } from './measure/crowd.ts';
 import { durable } from './measure/durable.ts';
 import { eventbus } from './measure/eventbus.ts';
+import { fleet } from './measure/fleet.ts';
 import { growth } from './measure/growth.ts';
 import { latency } from './measure/latency.ts';
 import { memory } from './measure/memory.ts';
@@ -36,6 +37,7 @@ const MEASUREMENTS: Readonly<
   attacks: { title: 'Honest clients beside attacks', run: attacks },
   memory: { title: 'Memory', run: memory },
   crowd: { title: 'Very many agents and tasks', run: crowd },
+  fleet: { title: 'Busy agents that come and go', run: fleet },
   growth: { title: 'Cost by number of agents and tasks', run: growth },
   cluster: { title: 'Brokers on NATS', run: cluster },
   durable: { title: 'Times with a log in NATS', run: durable },

@@ -1,4 +1,9 @@
-import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
+import {
+  constants,
+  monitorEventLoopDelay,
+  type PerformanceEntry,
+  PerformanceObserver,
+} from 'node:perf_hooks';
 
 /** What a process has used since its start, and what it holds now. */
 export interface Usage {
@@ -8,6 +13,8 @@ export interface Usage {
   /** Live objects, and the buffers outside the heap. */
   readonly heapBytes: number;
   readonly bufferBytes: number;
+  /** The longest time for which its event loop did not turn, to within ten milliseconds. */
+  readonly longestStallMs: number;
   /** Pauses of the garbage collector. */
   readonly pauses: {
     readonly count: number;
@@ -17,8 +24,9 @@ export interface Usage {
   };
 }
 
-/** Observes the garbage collector of this process. */
+/** Observes the garbage collector and the event loop of this process. */
 export class UsageProbe {
+  private readonly turns = monitorEventLoopDelay();
   private count = 0;
   private totalMs = 0;
   private longestMs = 0;
@@ -37,6 +45,7 @@ export class UsageProbe {
       }
     });
     observer.observe({ entryTypes: ['gc'] });
+    this.turns.enable();
   }
 
   /** The current usage; with `collect`, after a garbage collection (needs `--expose-gc`). */
@@ -50,12 +59,14 @@ export class UsageProbe {
       rssBytes: rss,
       heapBytes: heapUsed,
       bufferBytes: external,
+      longestStallMs: this.turns.max / 1e6,
       pauses: { count, totalMs, longestMs, longestMajorMs },
     };
   }
 
   /** Forgets the pauses so far. */
   reset(): void {
+    this.turns.reset();
     this.count = 0;
     this.totalMs = 0;
     this.longestMs = 0;

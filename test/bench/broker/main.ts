@@ -10,6 +10,7 @@ import { UsageProbe } from '../usage.ts';
 /** The broker that is measured, alone in its process. */
 const probe = new UsageProbe();
 let hub: Embedded | undefined;
+let startedWith: Readonly<Record<string, string>> = {};
 
 const logger: Logger = {
   debug() {},
@@ -28,7 +29,13 @@ const calls = {
       console.error('the broker has failed:', error);
       process.exit(1);
     });
+    startedWith = { ...flags, 'grpc-port': String(hub.grpcPort) };
     return { grpc: hub.grpcPort, http: hub.httpPort };
+  },
+  /** Stops the broker gracefully, and starts it again on the same port. */
+  async restart(): Promise<void> {
+    await hub?.stop();
+    await calls.start(startedWith);
   },
   usage: (options: { readonly collect: boolean }) => probe.read(options),
   /** Which of these mailboxes the broker owns. */

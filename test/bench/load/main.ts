@@ -3,9 +3,13 @@ import { attackLoad } from './attack.ts';
 import { bareLoad, nativeLoad, sdkLoad } from './batches.ts';
 import { bareCallLoad, busLoad } from './bus.ts';
 import { attachLoad, fillLoad } from './crowd.ts';
+import type { Agents } from './fleet.ts';
+import { Fleet } from './fleet.ts';
 import { barePingLoad, flushLoad, pingLoad } from './latency.ts';
 import { bareOpenLoad, openLoad } from './open.ts';
 import { queueLoad } from './queue.ts';
+
+const fleet = new Fleet();
 
 /** The process that makes the load. */
 const calls = {
@@ -23,6 +27,11 @@ const calls = {
   busLoad,
   bareCallLoad,
   attackLoad,
+  startFleet: (agents: Agents) => fleet.start(agents),
+  whenFleetIsBusy: () => fleet.whenBusy(),
+  interruptFleet: () => fleet.interrupt(),
+  abortedInFleet: () => fleet.roundTrip().then(() => fleet.aborted),
+  closeFleet: (how: Parameters<Fleet['close']>[0]) => fleet.close(how),
 };
 
 /** The functions that this process offers. */

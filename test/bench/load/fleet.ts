@@ -1,0 +1,69 @@
+import { Breaker } from '../../../src/cli/bench/breaker.ts';
+import type { Hub } from '../../../src/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
+
+/** The agents of a {@link Fleet}. */
+export interface Agents {
+  readonly port: number;
+  /** The mailbox of each. */
+  readonly mailboxes: readonly string[];
+}
+
+/** A program with many agents in one session of the SDK. Each takes one task, and keeps it until it is told to finish. */
+export class Fleet {
+  private readonly finished = Promise.withResolvers<void>();
+  private readonly busy = Promise.withResolvers<void>();
+  private back = Promise.withResolvers<void>();
+  private breaker!: Breaker;
+  private hub!: Hub;
+  /** How many tasks were taken from its agents. */
+  aborted = 0;
+
+  /** Resolves when all are attached. */
+  async start({ port, mailboxes }: Agents): Promise<void> {
+    this.breaker = await Breaker.start('127.0.0.1', port);
+    this.hub = await connect({
+      address: this.breaker.address,
+      logger: false,
+      onStateChange: (state) => state === 'connected' && this.back.resolve(),
+    });
+    let idle = mailboxes.length;
+    const attached = mailboxes.map((mailbox, index) =>
+      this.hub.work(
+        mailbox,
+        (_task, { signal }) => {
+          signal.addEventListener('abort', () => this.aborted++);
+          if (--idle === 0) this.busy.resolve();
+          return this.finished.promise;
+        },
+        { window: 1, agent: `agent-${index}` },
+      ),
+    );
+    await Promise.all(attached);
+  }
+
+  /** Resolves when each has a task. */
+  whenBusy(): Promise<void> {
+    return this.busy.promise;
+  }
+
+  /** Breaks the connection, and resolves when the session goes on. */
+  async interrupt(): Promise<void> {
+    this.back = Promise.withResolvers();
+    this.breaker.break();
+    await this.back.promise;
+    await this.roundTrip();
+  }
+
+  /** Resolves when the broker has handled all that was sent before. */
+  async roundTrip(): Promise<void> {
+    await this.hub.publish({ to: 'nobody', payload: '' });
+  }
+
+  /** Ends the program. Its agents complete their tasks, or hand them back. */
+  async close(how: 'complete' | 'hand back'): Promise<void> {
+    if (how === 'complete') this.finished.resolve();
+    await this.hub.close(how === 'complete' ? {} : { graceMs: 0 });
+    this.breaker.close();
+  }
+}
