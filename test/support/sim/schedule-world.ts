@@ -77,6 +77,8 @@ export class ScheduleWorld implements Tap {
   private readonly stories: Story[] = [];
   /** The order of each run by its id. */
   private readonly runs = new Map<string, number>();
+  /** Schedules with a run whose end was decided, but not in the log, when they were looked at last. */
+  private readonly ending = new Set<string>();
   private process!: Process;
   private readyAt = Infinity;
   private noise = 0;
@@ -117,6 +119,7 @@ export class ScheduleWorld implements Tap {
 
   private check(): void {
     const live = new Map<string, string[]>();
+    this.ending.clear();
     for (const owner of this.owners) {
       const { state, holders } = owner;
       for (const slot of state.tasks.slots()) {
@@ -124,6 +127,7 @@ export class ScheduleWorld implements Tap {
         const [name = '', time] = id.split('@');
         if (time) this.ranOnce(id, state.tasks.order[slot]!);
         if (!holders.isOver(slot)) live.set(name, [...(live.get(name) ?? []), id]);
+        else if (time && state.tasks.state[slot] !== State.dead) this.ending.add(name);
       }
       if (this.random.chance(0.03))
         this.shadows.check(owner.shard, state, this.log.extent(owner.shard).first);
@@ -244,6 +248,8 @@ export class ScheduleWorld implements Tap {
     const { clock, random } = this;
     this.trace('*** the broker dies');
     this.process.kill(() => 0);
+    // Those runs may not have ended after all.
+    for (const story of this.stories) story.wasRunning ||= this.ending.has(story.fields.id);
     this.readyAt = Infinity;
     clock.advance(random.chance(0.2) ? random.below(10_000) : random.below(100));
     this.boot();
