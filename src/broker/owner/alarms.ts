@@ -20,7 +20,10 @@ export class Alarms {
   private timer: Timer | undefined;
   private timerAt = -Infinity;
 
-  /** `ring` gets the slots of tasks whose time has come, once the alarms are {@link open}. It may set alarms. */
+  /**
+   * `ring` gets the slots of tasks whose time has come, once the alarms are {@link open}. It may set alarms. Those that it
+   * does not take come again.
+   */
   constructor(clock: AlarmClock, ring: (slots: Iterable<number>) => void) {
     this.clock = clock;
     this.ring = ring;

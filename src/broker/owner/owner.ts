@@ -45,6 +45,9 @@ import { Standing } from './standing.ts';
 import type { ConsumerSpec, Sink } from './consumer.ts';
 import { Consumer } from './consumer.ts';
 
+/** The most schedules that make their runs before others have their turn: to find the times of one takes 0.2 ms. */
+const SCHEDULES = 10;
+
 /** Options of {@link Owner}. */
 export interface OwnerOptions {
   readonly shard: number;
@@ -429,7 +432,12 @@ export class Owner implements Applied {
   private ring(slots: Iterable<number>): void {
     if (this.phase !== 'serving') return;
     this.now = this.options.clock.now();
-    for (const slot of slots) this.timeHasCome(slot);
+    let schedules = 0;
+    for (const slot of slots) {
+      const isSchedule = this.state.tasks.kind[slot] === Kind.schedule;
+      this.timeHasCome(slot);
+      if (isSchedule && ++schedules === SCHEDULES) break;
+    }
     this.dispatcher.run(this.now);
   }
 

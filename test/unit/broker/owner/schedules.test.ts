@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, test } from '@jest/globals';
+import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 import { Town } from '../../../support/town.ts';
@@ -30,6 +30,16 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual(['daily']);
     town.clock.advance(24 * HOUR);
     expect(ids()).toEqual(['daily', THIRD]);
+  });
+
+  test('lets others have their turn if it is due together with very many', () => {
+    town.publish(...Array.from({ length: 95 }, (_, index) => ({ ...DAILY, id: `daily-${index}` })));
+    const made = jest.spyOn(town.owners[town.tasks[0]!.shard]!.journal, 'touch');
+    town.clock.run(() => made.mock.calls.length > 0);
+    const atOnce = made.mock.calls.length;
+    town.clock.advance(HOUR);
+    expect(ids()).toHaveLength(2 * 95);
+    expect(atOnce).toBeLessThan(made.mock.calls.length / 5);
   });
 
   test('goes on after one was given up', () => {
