@@ -10,8 +10,14 @@ const Place = { nowhere: 0, list: 1, heap: 2, aside: 3, unwanted: 4 } as const;
 /** Tasks of a mailbox that were set aside, in binary heaps. */
 interface Aside {
   /** By {@link ReadyQueues.groupOf}. */
-  readonly groups: Map<number, number[]>;
+  readonly groups: Map<number, Group>;
   readonly unwanted: number[];
+}
+
+interface Group {
+  readonly heap: number[];
+  /** Whether its tasks come back: the first one has, and the next one does when that is removed. */
+  isAwake: boolean;
 }
 
 /**
@@ -20,7 +26,7 @@ interface Aside {
  * Tasks usually arrive in order, so each priority level is a linked list that new tasks are appended to. The few that
  * come back (released, or delayed until now) go into a heap beside the lists; the next task is whichever of the two
  * comes first. If receivers accept only some types of tasks, or no more suspects, those that nobody accepts now are set
- * aside in groups, so that they don't block the ones behind them.
+ * aside in groups, so that they don't block the ones behind them. A group costs nothing until it is woken.
  *
  * Everything here follows from the state and the time, and is rebuilt after a replay.
  */
@@ -66,36 +72,47 @@ export class ReadyQueues {
       this.place[slot] = Place.list;
       return;
     }
-    let heap = this.returned.get(mailbox);
-    if (!heap) this.returned.set(mailbox, (heap = []));
-    this.push(heap, slot, Place.heap);
+    this.push(this.returnedTo(mailbox), slot, Place.heap);
   }
 
   /** Tasks of one group can go to the same workers: they have the same type, and all or none are suspects. */
-  groupOf(slot: number): number {
+  private groupOf(slot: number): number {
     const { type, flags } = this.state.tasks;
     return flags[slot]! & Flag.suspect ? ~type[slot]! : type[slot]!;
   }
 
-  /**
-   * Sets aside a task that nobody accepts now: with others of its group, or, if no receiver wants it at all, until
-   * {@link reconsider}.
-   */
-  setAside(slot: number, unwanted: boolean): void {
+  /** Sets aside a task of a group that nobody accepts now, until {@link wake}. */
+  setAside(slot: number): void {
     const mailbox = this.state.tasks.mailbox[slot]!;
-    const group = this.groupOf(slot);
-    this.remove(slot);
-    let aside = this.aside.get(mailbox);
-    if (!aside) this.aside.set(mailbox, (aside = { groups: new Map(), unwanted: [] }));
-    let heap = unwanted ? aside.unwanted : aside.groups.get(group);
-    if (!heap) aside.groups.set(group, (heap = []));
-    this.counts[mailbox]!++;
-    this.push(heap, slot, unwanted ? Place.unwanted : Place.aside);
+    this.unlink(slot, mailbox);
+    let group = this.groupBeside(slot);
+    if (!group) this.asideOf(mailbox).groups.set(this.groupOf(slot), (group = { heap: [], isAwake: false }));
+    group.isAwake = false;
+    this.push(group.heap, slot, Place.aside);
   }
 
-  /** Whether any tasks of the mailbox have been set aside. */
-  hasAside(mailbox: number): boolean {
-    return this.aside.size > 0 && this.aside.has(mailbox);
+  /** Whether others of its group were set aside, and have not been woken since. The task must not overtake them. */
+  isAsleep(slot: number): boolean {
+    return this.groupBeside(slot)?.isAwake === false;
+  }
+
+  /** Lets the groups of these types, or all groups, have their places in the order of the mailbox again. */
+  wake(mailbox: number, types?: ReadonlySet<string>): void {
+    const groups = this.aside.size === 0 ? undefined : this.aside.get(mailbox)?.groups;
+    if (!groups) return;
+    const ids = types && [...types].map((type) => this.state.types.find(type)).filter((id) => id >= 0);
+    for (const key of ids?.flatMap((id) => [id, ~id]) ?? groups.keys()) {
+      const group = groups.get(key);
+      if (group?.isAwake === false) this.bringBack(group, mailbox);
+    }
+  }
+
+  /** Sets aside a task that no receiver wants, although they may want others of its group, until {@link reconsider}. */
+  setUnwanted(slot: number): void {
+    const mailbox = this.state.tasks.mailbox[slot]!;
+    this.remove(slot);
+    this.counts[mailbox]!++;
+    this.push(this.asideOf(mailbox).unwanted, slot, Place.unwanted);
   }
 
   /** Puts back the tasks that no receiver wanted, because the receivers have changed. */
@@ -107,22 +124,16 @@ export class ReadyQueues {
     }
   }
 
-  /**
-   * The next task of the mailbox, or `NONE`. The task is not removed. With `blocked`, tasks that were set aside are
-   * skipped if their group is in `blocked`, or if nobody wants them.
-   */
-  peek(mailbox: number, blocked?: ReadonlySet<number>): number {
+  /** The next task of the mailbox that is not set aside, or `NONE`. The task is not removed. */
+  peek(mailbox: number): number {
     if (this.count(mailbox) === 0) return NONE;
     let first = NONE;
     for (let level = mailbox * LEVELS + LEVELS - 1; level >= mailbox * LEVELS; level--) {
       first = this.heads[level]!;
       if (first !== NONE) break;
     }
-    if (this.returned.size > 0) first = this.lesser(first, this.returned.get(mailbox)?.[0] ?? NONE);
-    const aside = this.aside.size === 0 ? undefined : this.aside.get(mailbox);
-    if (!aside) return first;
-    for (const [group, heap] of aside.groups) if (!blocked?.has(group)) first = this.lesser(first, heap[0]!);
-    return blocked ? first : this.lesser(first, aside.unwanted[0] ?? NONE);
+    const returned = this.returned.size > 0 ? this.returned.get(mailbox)?.[0] : undefined;
+    return returned !== undefined && (first === NONE || this.before(returned, first)) ? returned : first;
   }
 
   /** How many tasks of its mailbox come before a task that waits here, counting no further than `most`. */
@@ -155,9 +166,15 @@ export class ReadyQueues {
   /** Removes a task, wherever it waits. */
   remove(slot: number): void {
     if (!this.has(slot)) return;
-    const { tasks } = this.state;
-    const mailbox = tasks.mailbox[slot]!;
+    const mailbox = this.state.tasks.mailbox[slot]!;
     this.counts[mailbox]!--;
+    this.unlink(slot, mailbox);
+    const group = this.groupBeside(slot);
+    if (group?.isAwake) this.bringBack(group, mailbox);
+  }
+
+  private unlink(slot: number, mailbox: number): void {
+    const { tasks } = this.state;
     if (this.place[slot] === Place.list) {
       const level = mailbox * LEVELS + tasks.priority[slot]!;
       const next = tasks.next[slot]!;
@@ -200,13 +217,40 @@ export class ReadyQueues {
   /** The tasks of the mailbox that are in none of the lists. */
   private heaps(mailbox: number): readonly (readonly number[])[] {
     const aside = this.aside.get(mailbox);
-    return [this.returned.get(mailbox) ?? [], aside?.unwanted ?? [], ...(aside?.groups.values() ?? [])];
+    const groups = Array.from(aside?.groups.values() ?? [], ({ heap }) => heap);
+    return [this.returned.get(mailbox) ?? [], aside?.unwanted ?? [], ...groups];
+  }
+
+  private returnedTo(mailbox: number): number[] {
+    let heap = this.returned.get(mailbox);
+    if (!heap) this.returned.set(mailbox, (heap = []));
+    return heap;
+  }
+
+  private asideOf(mailbox: number): Aside {
+    let aside = this.aside.get(mailbox);
+    if (!aside) this.aside.set(mailbox, (aside = { groups: new Map(), unwanted: [] }));
+    return aside;
+  }
+
+  /** The tasks like this one that were set aside. */
+  private groupBeside(slot: number): Group | undefined {
+    if (this.aside.size === 0) return undefined;
+    return this.aside.get(this.state.tasks.mailbox[slot]!)?.groups.get(this.groupOf(slot));
+  }
+
+  private bringBack(group: Group, mailbox: number): void {
+    const first = group.heap[0]!;
+    group.isAwake = true;
+    this.unlink(first, mailbox);
+    this.push(this.returnedTo(mailbox), first, Place.heap);
   }
 
   private heapOf(slot: number, mailbox: number): number[] {
     if (this.place[slot] === Place.heap) return this.returned.get(mailbox)!;
-    const aside = this.aside.get(mailbox)!;
-    return this.place[slot] === Place.unwanted ? aside.unwanted : aside.groups.get(this.groupOf(slot))!;
+    return this.place[slot] === Place.aside
+      ? this.groupBeside(slot)!.heap
+      : this.aside.get(mailbox)!.unwanted;
   }
 
   private forgetHeap(slot: number, mailbox: number): void {
@@ -224,11 +268,6 @@ export class ReadyQueues {
     this.state.tasks.prev[slot] = heap.length;
     heap.push(slot);
     this.up(heap, heap.length - 1);
-  }
-
-  private lesser(a: number, b: number): number {
-    if (a === NONE || b === NONE) return a === NONE ? b : a;
-    return this.before(b, a) ? b : a;
   }
 
   private before(a: number, b: number): boolean {

@@ -1,6 +1,6 @@
 import type { Owner } from '../broker/owner/owner.ts';
 import { keptMailbox } from '../core/shard.ts';
-import { Kind, State } from '../core/task-table.ts';
+import { Kind } from '../core/task-table.ts';
 
 const KEPT = keptMailbox('');
 
@@ -40,7 +40,7 @@ export function census(owners: readonly Owner[], now: number): Census {
     deadLetters: 0,
   };
   for (const { state, ready, subscriptions } of owners) {
-    const { mailboxes, tasks } = state;
+    const { mailboxes } = state;
     sum.queuedBytes += state.bytes;
     sum.mailboxes += mailboxes.size;
     sum.deadLetters += state.deaths.size;
@@ -49,14 +49,12 @@ export function census(owners: readonly Owner[], now: number): Census {
       sum.queued += mailboxes.queued[id]!;
       sum.active += mailboxes.leased[id]!;
       if (name.startsWith(KEPT)) sum.deadLetters -= mailboxes.queued[id]!;
-      const next = ready.peek(id);
-      const count = next < 0 ? 0 : ready.count(id);
+      const count = ready.count(id);
       if (count === 0) continue;
-      const isTask = tasks.state[next] === State.queued;
-      const age = isTask ? (now - ready.oldest(id)) / 1000 : 0;
+      const age = (now - ready.oldest(id)) / 1000;
       sum.oldestSeconds = Math.max(sum.oldestSeconds, age);
       if (subscriptions.idle(id)) sum.backlog += count;
-      if (!isTask || name.startsWith('reply:') || subscriptions.attachedTo(id)) continue;
+      if (name.startsWith('reply:') || subscriptions.attachedTo(id)) continue;
       sum.unserved += count;
       sum.unservedMailboxes++;
       sum.oldestUnservedSeconds = Math.max(sum.oldestUnservedSeconds, age);

@@ -27,6 +27,8 @@ import type { Turns } from '../turns.ts';
 
 /** Maximum number of tasks without a taker that one turn looks at, before others have theirs. */
 const LOOKED_AT = 4000;
+/** To ask a receiver whether it takes a task counts as this part of such a look. */
+const ASKING = 1 / 16;
 /** Maximum number of bytes that a mailbox gets in one turn of its namespace, before others have theirs. */
 const SHARE = 64 * 1024;
 /** What a delivery costs beside the size of its task, in bytes. */
@@ -102,11 +104,18 @@ export class Dispatcher {
     this.dirty.add(mailbox);
   }
 
-  /** Marks the mailbox of the attachment, and the lanes that it may serve. */
-  markFor({ mailbox }: Consumer): void {
-    this.dirty.add(mailbox);
+  /** The attachment may take more: marks its mailbox, and the lanes that it may serve. */
+  markFor(consumer: Consumer): void {
+    const { mailbox } = consumer;
     const { lanes } = this.options;
-    if (lanes.hasOrphans) for (const lane of lanes.takeOrphans(mailbox)) this.dirty.add(lane);
+    this.wake(mailbox, consumer.filtered ? consumer.types : undefined);
+    if (lanes.hasOrphans) for (const lane of lanes.takeOrphans(mailbox)) this.wake(lane);
+  }
+
+  /** Marks the mailbox, and has its tasks of these types, or of all, looked at again if they were set aside. */
+  wake(mailbox: number, types?: ReadonlySet<string>): void {
+    this.options.ready.wake(mailbox, types);
+    this.dirty.add(mailbox);
   }
 
   /** Looks again at tasks that nobody wanted, and at all lanes, because an attachment has come. */
@@ -116,7 +125,7 @@ export class Dispatcher {
     for (const lane of lanes.of(consumer.mailbox)) {
       if (ready.count(lane) === 0) continue;
       ready.reconsider(lane);
-      this.dirty.add(lane);
+      this.wake(lane);
     }
   }
 
@@ -148,7 +157,13 @@ export class Dispatcher {
     this.run(this.options.clock.now());
   }
 
-  /** Does the same for all mailboxes, because something outside the shard has changed. */
+  /** Does the same, also with what was set aside. */
+  private lookAfresh(mailbox: number): void {
+    this.wake(mailbox);
+    this.run(this.options.clock.now());
+  }
+
+  /** Looks at all mailboxes, because something outside the shard has changed. */
   lookAtAll(): void {
     for (const mailbox of this.options.subscriptions.mailboxes()) this.mark(mailbox);
     this.lookAtLanes();
@@ -159,7 +174,7 @@ export class Dispatcher {
    * notices that a session is gone if it was not attached.
    */
   lookAtLanes(): void {
-    for (const lane of this.options.lanes.all()) this.mark(lane);
+    for (const lane of this.options.lanes.all()) this.wake(lane);
     this.run(this.options.clock.now());
   }
 
@@ -232,14 +247,12 @@ export class Dispatcher {
     const listeners = subscriptions.listeners(receivers);
     if (!hasWorkers && listeners.length === 0) return;
     const filtered = subscriptions.filtered(receivers) || listeners.some((one) => one.spec.taskIds.size > 0);
-    // Groups that nobody takes now. Tasks of other groups that were set aside may be next.
-    let blocked = filtered || ready.hasAside(mailbox) ? new Set<number>() : undefined;
     const gate = this.options.throttling.gate(mailbox);
     let left = LOOKED_AT;
     for (;;) {
-      const slot = ready.peek(mailbox, blocked);
+      const slot = ready.peek(mailbox);
       if (slot === NONE) break;
-      if (left === 0) {
+      if (left <= 0) {
         this.options.clock.soon(() => this.look(mailbox));
         break;
       }
@@ -254,9 +267,8 @@ export class Dispatcher {
       }
       if (state.tasks.kind[slot] === Kind.task && this.isStarved()) break;
       if (gate !== undefined && !gate.passes()) break;
-      const group = ready.groupOf(slot);
-      if (blocked?.has(group)) {
-        ready.setAside(slot, false);
+      if (ready.isAsleep(slot)) {
+        ready.setAside(slot);
         left--;
         continue;
       }
@@ -273,24 +285,21 @@ export class Dispatcher {
           gate?.began();
           continue;
         }
-        if (isSuspect) {
-          this.lookAgain(mailbox);
-          blocked ??= new Set();
-        }
-        if (!blocked || !subscriptions.idle(receivers)) break;
+        if (isSuspect) this.lookAgain(mailbox);
+        if (!subscriptions.idle(receivers)) break;
+        ready.setAside(slot);
       } else if (this.mayGetWorkers(listeners)) {
         this.lookAgain(mailbox);
         break;
       } else if (this.copyToAll(listeners, slot, type)) {
         gate?.began();
         continue;
-      } else if (!blocked) break;
-      else if (!listeners.some((listener) => this.wants(listener, slot, type))) {
-        ready.setAside(slot, true);
-        left--;
-        continue;
-      } else if (!listeners.some(this.isReady)) break;
-      blocked.add(group);
+      } else if (!filtered) break;
+      else if (!listeners.some((listener) => takes(listener, type))) ready.setAside(slot);
+      else if (this.wanting(listeners, slot, type).length === 0) ready.setUnwanted(slot);
+      else if (listeners.some(this.isReady)) ready.setAside(slot);
+      else break;
+      left -= 1 + ASKING * (subscriptions.workers(receivers).length + listeners.length);
     }
   };
 
@@ -303,7 +312,7 @@ export class Dispatcher {
     this.watched.add(mailbox);
     this.options.clock.after(LOOK_MS, () => {
       this.watched.delete(mailbox);
-      this.look(mailbox);
+      this.lookAfresh(mailbox);
     });
   }
 
@@ -365,8 +374,7 @@ export class Dispatcher {
   private copyTo(listeners: readonly Consumer[], slot: number, type: string): void {
     const { state, metrics } = this.options;
     if (state.tasks.deliveries[slot]! > 0) return;
-    for (const listener of listeners) {
-      if (!this.wants(listener, slot, type)) continue;
+    for (const listener of this.wanting(listeners, slot, type)) {
       if (this.isReady(listener)) this.write(slot, listener, undefined);
       else metrics.copiesDropped.add();
     }
@@ -380,9 +388,8 @@ export class Dispatcher {
     const { state, metrics, endings } = this.options;
     const takers: Consumer[] = [];
     const late: Consumer[] = [];
-    for (const listener of listeners) {
-      if (this.wants(listener, slot, type)) (this.isReady(listener) ? takers : late).push(listener);
-    }
+    for (const listener of this.wanting(listeners, slot, type))
+      (this.isReady(listener) ? takers : late).push(listener);
     if (takers.length === 0 || this.areWaitedFor(late, state.tasks.mailbox[slot]!)) return false;
     for (const listener of takers) {
       listener.delay = undefined;
@@ -402,15 +409,20 @@ export class Dispatcher {
       listener.delay = delay;
       this.options.clock.after(PATIENCE_MS, () => {
         delay.over = true;
-        if (listener.delay === delay) this.look(mailbox);
+        if (listener.delay !== delay) return;
+        this.lookAfresh(mailbox);
       });
     }
     return late.some(({ delay }) => !delay!.over);
   }
 
-  private wants(listener: Consumer, slot: number, type: string): boolean {
-    if (!takes(listener, type)) return false;
-    const { taskIds } = listener.spec;
-    return taskIds.size === 0 || taskIds.has(factsOf(this.options.state, slot).id);
+  /** Those of the listeners that want the task. */
+  private wanting(listeners: readonly Consumer[], slot: number, type: string): Consumer[] {
+    let id: string | undefined;
+    return listeners.filter((listener) => {
+      if (!takes(listener, type)) return false;
+      const { taskIds } = listener.spec;
+      return taskIds.size === 0 || taskIds.has((id ??= factsOf(this.options.state, slot).id));
+    });
   }
 }

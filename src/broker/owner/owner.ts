@@ -477,7 +477,7 @@ export class Owner implements Applied {
     this.subscriptions.remove(consumer);
     this.audience.review(consumer.mailbox);
     // If it was the last worker, listeners get what was waiting for it.
-    this.dispatcher.mark(consumer.mailbox);
+    if (!this.subscriptions.hasWorkers(consumer.mailbox)) this.dispatcher.wake(consumer.mailbox);
     this.state.mailboxes.release(consumer.mailbox);
   }
 

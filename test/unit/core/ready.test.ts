@@ -28,6 +28,11 @@ class Shard {
     return slot;
   }
 
+  lookAtAll(): void {
+    this.ready.wake(this.mailbox());
+    this.ready.reconsider(this.mailbox());
+  }
+
   takeAll(name?: string): number[] {
     const all: number[] = [];
     for (let slot = this.take(name); slot !== NONE; slot = this.take(name)) all.push(slot);
@@ -77,25 +82,23 @@ describe('the next task of a mailbox', () => {
     expect([shard.ready.has(slot), shard.ready.count(shard.mailbox())]).toEqual([false, 0]);
   });
 
-  test('is none of those that were set aside, if their type is blocked or nobody wants them', () => {
+  test('is none of those that were set aside, until their type is woken or they are reconsidered', () => {
     const shard = new Shard();
-    const { tasks } = shard.state;
+    const { ready } = shard;
     const [song, picture, other, last] = ['sing', 'paint', 'sing', 'paint'].map((type) =>
       shard.arrive({ type }),
     );
-    shard.ready.setAside(song!, false);
-    shard.ready.setAside(other!, false);
-    const sing = new Set([tasks.type[song!]!]);
-    expect(shard.ready.hasAside(shard.mailbox())).toBe(true);
-    expect(shard.ready.peek(shard.mailbox(), sing)).toBe(picture);
-    expect(shard.ready.peek(shard.mailbox(), new Set())).toBe(song);
-    shard.ready.setAside(picture!, true);
-    expect(shard.ready.peek(shard.mailbox(), sing)).toBe(last);
-    expect(shard.ready.count(shard.mailbox())).toBe(4);
-    shard.ready.reconsider(shard.mailbox());
-    expect(shard.ready.peek(shard.mailbox(), sing)).toBe(picture);
+    const mailbox = shard.mailbox();
+    ready.setAside(song!);
+    expect([other, picture].map((slot) => ready.isAsleep(slot!))).toEqual([true, false]);
+    ready.setAside(other!);
+    ready.setUnwanted(picture!);
+    ready.wake(mailbox, new Set(['paint', 'dance']));
+    expect([ready.peek(mailbox), ready.count(mailbox)]).toEqual([last, 4]);
+    ready.reconsider(mailbox);
+    expect(ready.peek(mailbox)).toBe(picture);
+    ready.wake(mailbox, new Set(['sing']));
     expect(shard.takeAll()).toEqual([song, picture, other, last]);
-    expect(shard.ready.hasAside(shard.mailbox())).toBe(false);
   });
 
   test('need not be the one that has waited longest', () => {
@@ -110,7 +113,7 @@ describe('the next task of a mailbox', () => {
     const low = arrive(0, 3);
     arrive(1, 4);
     arrive(4, 5);
-    shard.ready.setAside(aside, true);
+    shard.ready.setUnwanted(aside);
     shard.ready.remove(returned);
     shard.ready.add(returned);
     const oldest = (): number => shard.ready.oldest(shard.mailbox());
@@ -141,9 +144,10 @@ describe('the next task of a mailbox', () => {
             equal(sorted.arrive({ priority, type }), slot);
             waiting.push(slot);
           } else if (waiting.length > 0 && what <= 2) {
-            sorted.ready.setAside(waiting[pick % waiting.length]!, what === 1);
-          } else if (what === 3) sorted.ready.reconsider(sorted.mailbox());
+            sorted.ready[what === 1 ? 'setUnwanted' : 'setAside'](waiting[pick % waiting.length]!);
+          } else if (what === 3) sorted.ready.wake(sorted.mailbox(), new Set([type]));
           else {
+            sorted.lookAtAll();
             const slot = plain.take();
             equal(sorted.take(), slot);
             if (slot !== NONE) waiting.splice(waiting.indexOf(slot), 1);
@@ -154,13 +158,13 @@ describe('the next task of a mailbox', () => {
         for (let ahead = 0; sorted.ready.count(mailbox) > 0; ahead++) {
           for (const [index, slot] of order(waiting, sorted).entries())
             equal(sorted.ready.ahead(slot, 1000), index);
+          sorted.lookAtAll();
           const slot = plain.take();
           equal(sorted.take(), slot);
           waiting.splice(waiting.indexOf(slot), 1);
           if (ahead === 3) break;
         }
         expect(sorted.takeAll()).toEqual(plain.takeAll());
-        expect(sorted.ready.hasAside(sorted.mailbox())).toBe(false);
       }),
     );
   });

@@ -1,0 +1,93 @@
+import { deepEqual } from 'node:assert/strict';
+import type { Consumer, Sink } from '../../src/broker/owner/consumer.ts';
+import { Owner } from '../../src/broker/owner/owner.ts';
+import { MemoryLog } from '../../src/log/memory.ts';
+import type { TaskFacts } from '../../src/wire/envelope.ts';
+import { taskFacts } from '../../src/wire/envelope.ts';
+import type { LeaseName } from '../../src/wire/lease.ts';
+import { nameOf } from '../../src/wire/lease.ts';
+import { VirtualClock } from './clock.ts';
+import { ownerOptions } from './owner.ts';
+import { taskBytes, taskRecord } from './tasks.ts';
+
+const SESSION = '00000000000000a1';
+const MAILBOX = 'type:ask';
+
+/** A session with workers for one capability, and the owner of its mailbox. */
+export class Workforce {
+  /** What it holds, oldest first. */
+  readonly leases: LeaseName[] = [];
+  /** All that it has got, in order. */
+  readonly delivered: TaskFacts[] = [];
+  readonly workers: Consumer[] = [];
+  owner: Owner;
+  private readonly clock = new VirtualClock();
+  private readonly log = new MemoryLog({ clock: this.clock, shards: 1 });
+  private readonly sink: Sink = {
+    session: SESSION,
+    incarnation: 1,
+    client: '',
+    ready: () => true,
+    deliver: ({ lease, bytes, start, end }) => {
+      this.leases.push(nameOf(lease!));
+      this.delivered.push(taskFacts(bytes.subarray(start, end)));
+    },
+    leaseKept() {},
+    leaseEnded() {},
+    abort() {},
+    tell() {},
+  };
+  private published = 0;
+
+  constructor() {
+    this.owner = this.serve();
+  }
+
+  /** Publishes tasks, whose ids count from 0. */
+  publish(count: number, typeOf = (_index: number): string => ''): void {
+    const tasks = Array.from({ length: count }, (_, index) =>
+      taskBytes({ id: `${this.published++}`, to: MAILBOX, type: typeOf(index) }),
+    );
+    this.log.append(0, { subject: 'tasks', bytes: taskRecord(this.clock.now(), ...tasks), id: '' }, () => {});
+    this.clock.advance(100);
+  }
+
+  attach(window: number, agent = 'ann', types: Iterable<string> = []): void {
+    const filters = { types: new Set(types), taskIds: new Set<string>() };
+    const spec = { number: 1, listener: false, maxWindow: 100, attachedAt: 0, ...filters };
+    this.workers.push(this.owner.attach(MAILBOX, { ...spec, sink: this.sink, agent, window }));
+  }
+
+  detach(index: number): void {
+    for (const worker of this.workers.splice(index, 1)) this.owner.detach(worker);
+  }
+
+  complete(index: number): void {
+    const { holders, endings } = this.owner;
+    for (const lease of this.leases.splice(index, 1))
+      endings.succeed(holders.held(lease, SESSION), '', undefined, this.clock.now());
+    this.owner.settled(() => {});
+  }
+
+  /** Another owner takes over, and is told what the session holds and where it is attached. */
+  changeOwner(): void {
+    this.clock.advance(100);
+    this.owner.stop();
+    this.owner = this.serve();
+    deepEqual(this.owner.reconcile(this.sink, this.leases, 'all'), []);
+    for (const { window, spec } of this.workers.splice(0)) this.attach(window, spec.agent, spec.types);
+  }
+
+  /** Who works on each of its tasks, according to the owner. */
+  executors(): string[] {
+    const { holders } = this.owner;
+    return this.leases.map((lease) => holders.executor(holders.held(lease, SESSION)));
+  }
+
+  private serve(): Owner {
+    const owner = new Owner(ownerOptions({ clock: this.clock, log: this.log }));
+    owner.follow(() => owner.begin(0, () => owner.deliver()));
+    this.clock.advance(100);
+    return owner;
+  }
+}
