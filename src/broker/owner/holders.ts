@@ -276,7 +276,6 @@ export class Holders {
 
   /** Call this when the slot is about to be free, or its task is back in its mailbox. */
   clear(slot: number): void {
-    this.consumer(slot)?.slots?.delete(slot);
     this.decisions.clear(slot);
     this.forget(slot);
   }

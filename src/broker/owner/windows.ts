@@ -68,7 +68,7 @@ export class Windows {
     if (consumer.inFlight > 0 && !attached.listed) this.list(session, attached);
     attached.consumers.delete(consumer);
     if (attached.consumers.size === 0) this.sessions.delete(session);
-    const slots = [...(consumer.slots ?? [])];
+    const slots = [...(consumer.slots ?? [])].filter((slot) => this.options.consumer(slot) === consumer);
     for (const slot of slots) {
       this.uncount(slot, consumer);
       consumer.inFlight--;
