@@ -1,3 +1,6 @@
+// The global of the same name is a getter, which is called at each use.
+import { Buffer } from 'node:buffer';
+
 const text = new TextDecoder();
 /** The bytes reserved for the length of a message, as a varint. They are enough for 2^28 bytes. */
 const LENGTH_BYTES = 4;

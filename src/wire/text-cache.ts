@@ -3,13 +3,15 @@ import { textOf } from './bytes.ts';
 
 /** The initial number of places. */
 const FIRST = 1024;
+/** In how many places, side by side, a text may be. With only two, many would push each other out. */
+const WAYS = 8;
 
 /**
  * A cache of short texts, found by their bytes. Whoever shares it gets the same string for the same name: JavaScript has
  * already computed its hash, and compares it by its address. Names need not be decoded or checked again.
  *
- * A text may be in one of two places, side by side. If both are taken, it replaces the one that came first. The cache
- * grows as needed.
+ * If all places for a text are taken, it replaces another one. So no choice of names makes a search long. The cache grows
+ * as needed.
  */
 export class TextCache {
   private texts: (string | undefined)[];
@@ -41,35 +43,30 @@ export class TextCache {
   find(bytes: Uint8Array, start: number, end: number): string | undefined {
     const { hashes } = this;
     const hash = (this.hash = fnv1a(bytes, start, end));
-    let place = hash & this.mask;
-    if (hashes[place] !== hash) place ^= 1;
-    if (hashes[place] !== hash) return undefined;
-    this.place = place;
-    const text = this.texts[place];
-    return text !== undefined && isAscii(text, bytes, start, end) ? text : undefined;
+    for (let way = 0; way < WAYS; way++) {
+      const place = (hash ^ way) & this.mask;
+      if (hashes[place] !== hash) continue;
+      const text = this.texts[place];
+      this.place = place;
+      if (text !== undefined && isAscii(text, bytes, start, end)) return text;
+    }
+    return undefined;
   }
 
   /** Adds the text that the last {@link find} was looking for. */
   private add(text: string): void {
     if (2 * this.taken > this.mask) this.grow();
-    const { texts, hashes, marks } = this;
-    const place = this.hash & this.mask;
-    const beside = place ^ 1;
+    const { texts, hash } = this;
     // What is not ASCII is never found by its bytes, but it may be here.
-    if (texts[place] === text) {
-      this.place = place;
-      return;
-    }
-    if (texts[place] === undefined || texts[beside] === undefined) this.taken++;
-    if (texts[place] !== undefined) {
-      texts[beside] = texts[place];
-      hashes[beside] = hashes[place]!;
-      marks[beside] = marks[place]!;
-    }
+    const isFor = (place: number): boolean => texts[place] === undefined || texts[place] === text;
+    let way = 0;
+    while (way < WAYS && !isFor((hash ^ way) & this.mask)) way++;
+    const place = (this.place = (hash ^ (way % WAYS)) & this.mask);
+    if (texts[place] === text) return;
+    if (way < WAYS) this.taken++;
     texts[place] = text;
-    hashes[place] = this.hash;
-    marks[place] = 0;
-    this.place = place;
+    this.hashes[place] = hash;
+    this.marks[place] = 0;
   }
 
   /** The text in `bytes[start, end)`, which is added if it is not in the cache. */

@@ -25,7 +25,7 @@ describe('texts that were read lately', () => {
     const names = Array.from({ length: 5000 }, (_, index) => Buffer.from(`agent-${index}`));
     const known = (): number => names.filter((name) => cache.find(name, 0, name.length) !== undefined).length;
     for (let times = 0; times < 3; times++) for (const name of names) cache.get(name, 0, name.length);
-    expect(known()).toBeGreaterThan(3000);
+    expect(known()).toBeGreaterThan(4950);
   });
 
   test('are the same string for everybody, also after the cache has grown', () => {
