@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { median, quantile, short } from '../figures.ts';
+import { watchHost } from '../host.ts';
 import { deliveryFrame } from '../load/bytes.ts';
 import { agents, usual } from '../load/shapes.ts';
 import type { Delays } from '../load/open.ts';
@@ -23,6 +24,9 @@ from the time at which the task was due, not from that at which it could be sent
 Nothing is delivered before it is on the device, so the first row is the device alone: writes of ${FLUSH_BYTES / 1024} KiB with
 fdatasync, one after the other, and nothing beside them. The second is what this machine and grpc-js take of it: as many
 bytes at the same times, through a peer that reads and stores nothing (see [native sessions](native.md)).
+
+*Withheld* is the part of the processors' time in which the host of a virtual machine did not let it run. A host that limits
+a machine by a quota stops it for milliseconds at a time, and from about 1 % on these stops alone decide the p99.
 `;
 
 /** Measures how long tasks take under load. */
@@ -32,6 +36,7 @@ export async function rate(rig: Rig): Promise<Report> {
   const saturated: number[] = [];
   const flushes: number[] = [];
   const bare: Delays[] = [];
+  const withheld = new Map<number, number[]>(PARTS.map((part) => [part, []]));
   const delays = new Map<number, Delays[]>(PARTS.map((part) => [part, []]));
   for (let turn = 1; turn <= turns; turn++) {
     rig.tell(`turn ${turn} of ${turns}: the device`);
@@ -49,6 +54,7 @@ export async function rate(rig: Rig): Promise<Report> {
           rig.tell(`turn ${turn} of ${turns}: ${part * 100} % of ${short(most)} tasks/s`);
           const first = (index + 1) * 1e9;
           const tasksPerSecond = most * part;
+          const host = watchHost();
           const { delivered } = await load.ask('openLoad', {
             ...shape,
             port,
@@ -58,6 +64,7 @@ export async function rate(rig: Rig): Promise<Report> {
             first,
           });
           delays.get(part)!.push(delivered);
+          withheld.get(part)!.push(host());
         }
       }),
     );
@@ -89,11 +96,21 @@ export async function rate(rig: Rig): Promise<Report> {
     tables: [
       {
         title: `Milliseconds from due to delivered; saturated at ${short(most)} tasks/s`,
-        columns: ['rate', 'tasks/s', 'p50', 'p90', 'p99', 'p99.9', 'longest'],
+        columns: ['rate', 'tasks/s', 'p50', 'p90', 'p99', 'p99.9', 'longest', 'withheld'],
         rows: [
-          ['device alone', '', ...[0.5, 0.9, 0.99, 0.999, 1].map((at) => quantile(flushes, at).toFixed(2))],
-          ['bare grpc-js, 50 %', short(most / 2), ...row(bare)],
-          ...PARTS.map((part) => [`${part * 100} %`, short(most * part), ...row(delays.get(part)!)]),
+          [
+            'device alone',
+            '',
+            ...[0.5, 0.9, 0.99, 0.999, 1].map((at) => quantile(flushes, at).toFixed(2)),
+            '',
+          ],
+          ['bare grpc-js, 50 %', short(most / 2), ...row(bare), ''],
+          ...PARTS.map((part) => [
+            `${part * 100} %`,
+            short(most * part),
+            ...row(delays.get(part)!),
+            `${(median(withheld.get(part)!) * 100).toFixed(1)} %`,
+          ]),
         ],
       },
     ],
