@@ -74,6 +74,8 @@ export interface BrokerOptions {
   readonly links?: ((edge: LinkListener, owner: LinkListener) => Links) | undefined;
   /** Under load, the time for which owners gather decisions before they write them, in milliseconds. */
   readonly tickMs: number;
+  /** From how many decisions in a record on an owner is under load. Default: that of {@link Tick}. */
+  readonly tickDecisions?: number;
   /** How often the upkeep of each shard runs, in milliseconds. The shards take turns. Default: 1000. */
   readonly upkeepMs?: number;
   readonly thrift?: Partial<Thrift>;
@@ -172,7 +174,7 @@ export class Broker {
       },
     });
     this.intake = options.traces?.over(this.ingress) ?? this.ingress;
-    const tick = new Tick(clock, options.tickMs);
+    const tick = new Tick(clock, options.tickMs, options.tickDecisions);
     const trials = new Trials(options.graceMs);
     const turns = new Turns(clock, options.weightOf ?? (() => 1));
     this.shards = new Shards({

@@ -37,9 +37,8 @@ export class FencedAppends {
   confirmedAt = -Infinity;
   /** Whether an append is in flight. */
   inFlight = false;
-  /** When the last record was first sent, and its size in bytes. */
+  /** When the last record was first sent. */
   sentAt = 0;
-  sentBytes = 0;
   private readonly options: FencedAppendsOptions;
   private epoch: Epoch = { revision: 0, counter: 0 };
   private appended = 0;
@@ -68,7 +67,6 @@ export class FencedAppends {
     this.id = `o${shard}-${revision}-${counter}-${this.appended}-${tag.toString(36)}`;
     this.inFlight = true;
     this.sentAt = clock.now();
-    this.sentBytes = bytes.length;
     this.send(bytes, beginsEpoch ? undefined : this.last, taken, 0);
   }
 

@@ -9,8 +9,6 @@ import { OwnerRecordWriter } from '../../wire/owner-record.ts';
 
 /** When a record has reached about this size, another one is begun, in bytes. */
 const RECORD_BYTES = 192 * 1024;
-/** Decisions only gather after a record of at least this size, in bytes: some twenty decisions. */
-const GATHERING_BYTES = 400;
 /** Leases are written when they are this old, in milliseconds. Most tasks have ended by then. */
 const LEASE_MS = 20;
 /** Writers that are kept to be used again. */
@@ -57,6 +55,9 @@ export class Journal {
   private leasesInFlight: { slot: number; session: string }[] = [];
   private prologues: { write: (record: OwnerRecordWriter) => void; done: Waiter }[] = [];
   private fannedOut = 0;
+  /** About how many decisions were made since the last record was sent, and whether that one had many. */
+  private decisions = 0;
+  private isBusy = false;
   /** Called if the record in flight is refused. */
   private losing: readonly Waiter[] = [];
   private closed = false;
@@ -159,6 +160,7 @@ export class Journal {
 
   /** Call this when a decision is complete, so that it gets written. */
   touch(): void {
+    this.decisions++;
     if (this.batch.record.length > RECORD_BYTES) this.seal();
     if (this.appends.inFlight || this.closed || this.urgent) return;
     this.timer?.cancel();
@@ -170,7 +172,7 @@ export class Journal {
 
   /** Whether decisions wait for more. Those of a quiet shard don't, however busy the others are. */
   private get gathers(): boolean {
-    return this.appends.sentBytes >= GATHERING_BYTES && this.options.tick.runs;
+    return this.isBusy && this.options.tick.runs;
   }
 
   /** Schedules a write that is not urgent. */
@@ -243,7 +245,8 @@ export class Journal {
     }
     this.proving = false;
     this.appends.append(head, () => this.taken(waiters));
-    if (this.appends.sentBytes >= GATHERING_BYTES) this.options.tick.begin();
+    this.isBusy = this.options.tick.written(this.decisions);
+    this.decisions = 0;
     this.keep(head);
   }
 

@@ -343,6 +343,7 @@ export class ClusterWorld implements Surroundings {
         },
         graceMs: plan.graceMs,
         tickMs: plan.tickMs,
+        tickDecisions: 4,
         upkeepMs: plan.upkeepMs,
         thrift: {
           sweep: 50,

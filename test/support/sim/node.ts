@@ -42,6 +42,7 @@ export interface NodeOptions {
     | 'retention'
     | 'graceMs'
     | 'tickMs'
+    | 'tickDecisions'
     | 'upkeepMs'
     | 'thrift'
   >;

@@ -206,6 +206,7 @@ export class World implements Surroundings, Tap {
         },
         graceMs: plan.graceMs,
         tickMs: plan.tickMs,
+        tickDecisions: 4,
         upkeepMs: plan.upkeepMs,
         thrift: {
           sweep: 50,

@@ -125,6 +125,21 @@ describe('what is decided', () => {
     expect(desk.log.waiting).toBe(1);
   });
 
+  test('does not wait after a record of a few, however large their results are', () => {
+    const desk = Desk.open();
+    const entry = Buffer.alloc(1000);
+    entry.writeUInt32LE(entry.length);
+    for (let number = 1; number <= 8; number++) {
+      desk.journal.record.post({ destination: 0, number, mailbox: 'reply:a', type: '', entry });
+      desk.finish(number);
+    }
+    desk.clock.advance(0);
+    desk.store();
+    desk.finish(9);
+    desk.clock.advance(0);
+    expect(desk.log.waiting).toBe(1);
+  });
+
   test('leaves together in all busy shards of a broker, and at once in a quiet one beside them', () => {
     const first = Desk.open();
     const [second, quiet] = [Desk.open(first), Desk.open(first)];
@@ -149,7 +164,7 @@ describe('what is decided', () => {
       desk.journal.touch();
     }
     desk.clock.run(() => {
-      if (desk.log.waiting > 0) desk.store();
+      while (desk.log.waiting > 0) desk.store();
       return desk.journal.idle;
     });
     const records = desk.written.slice(1);
@@ -201,7 +216,7 @@ describe('copies of broadcasts', () => {
       journal.record.fanout(['a'], '', entry);
     }
     journal.touch();
-    for (; !journal.idle; desk.clock.advance(3)) if (desk.log.waiting > 0) desk.store();
+    for (; !journal.idle; desk.clock.advance(3)) while (desk.log.waiting > 0) desk.store();
     expect(desk.written.slice(1).map((record) => record.length)).toEqual([1, 1, 1]);
   });
 });
@@ -289,7 +304,7 @@ describe('a record', () => {
   /** Stores whatever comes; the lengths of all records. */
   function lengths(desk: Desk): number[] {
     desk.clock.run(() => {
-      if (desk.log.waiting > 0) desk.store();
+      while (desk.log.waiting > 0) desk.store();
       return desk.journal.idle;
     });
     return desk.log.appends.slice(1).map(({ append }) => append.bytes.length);
