@@ -91,9 +91,10 @@ export class ReadyQueues {
     this.push(group.heap, slot, Place.aside);
   }
 
-  /** Whether others of its group were set aside, and have not been woken since. The task must not overtake them. */
+  /** Whether one of its group that comes before it was set aside, and has not been woken since. */
   isAsleep(slot: number): boolean {
-    return this.groupBeside(slot)?.isAwake === false;
+    const group = this.groupBeside(slot);
+    return group?.isAwake === false && this.before(group.heap[0]!, slot);
   }
 
   /** Lets the groups of these types, or all groups, have their places in the order of the mailbox again. */
@@ -168,9 +169,11 @@ export class ReadyQueues {
     if (!this.has(slot)) return;
     const mailbox = this.state.tasks.mailbox[slot]!;
     this.counts[mailbox]!--;
+    // The others may only sleep because nobody took this one.
+    const wasFirst = this.place[slot] === Place.aside && this.state.tasks.prev[slot] === 0;
     this.unlink(slot, mailbox);
     const group = this.groupBeside(slot);
-    if (group?.isAwake) this.bringBack(group, mailbox);
+    if (group && (group.isAwake || wasFirst)) this.bringBack(group, mailbox);
   }
 
   private unlink(slot: number, mailbox: number): void {

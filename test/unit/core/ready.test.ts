@@ -101,6 +101,19 @@ describe('the next task of a mailbox', () => {
     expect(shard.takeAll()).toEqual([song, picture, other, last]);
   });
 
+  test('does not sleep behind a task that is gone, nor behind one that comes after it', () => {
+    const shard = new Shard();
+    const { ready } = shard;
+    const [first, second] = [shard.arrive(), shard.arrive()];
+    ready.setAside(first);
+    ready.setAside(second);
+    const urgent = shard.arrive({ priority: 4 });
+    expect(ready.isAsleep(urgent)).toBe(false);
+    expect(shard.takeAll()).toEqual([urgent]);
+    ready.remove(first);
+    expect(shard.takeAll()).toEqual([second]);
+  });
+
   test('need not be the one that has waited longest', () => {
     const shard = new Shard();
     const arrive = (priority: number, at: number): number => {
