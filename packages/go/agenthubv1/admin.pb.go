@@ -278,18 +278,19 @@ func (x *ListMailboxesResponse) GetMissingPools() []string {
 }
 
 type AgentView struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Agent        string                 `protobuf:"bytes,1,opt,name=agent,proto3" json:"agent,omitempty"`
-	SessionId    string                 `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	Client       string                 `protobuf:"bytes,3,opt,name=client,proto3" json:"client,omitempty"`
-	Mailbox      string                 `protobuf:"bytes,4,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
-	Listener     bool                   `protobuf:"varint,5,opt,name=listener,proto3" json:"listener,omitempty"`
-	Window       uint32                 `protobuf:"varint,6,opt,name=window,proto3" json:"window,omitempty"`
-	InFlight     uint32                 `protobuf:"varint,7,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
-	Types        []string               `protobuf:"bytes,8,rep,name=types,proto3" json:"types,omitempty"`
-	Peer         string                 `protobuf:"bytes,9,opt,name=peer,proto3" json:"peer,omitempty"`
-	Connected    bool                   `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
-	AttachedAtMs int64                  `protobuf:"varint,11,opt,name=attached_at_ms,json=attachedAtMs,proto3" json:"attached_at_ms,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Agent     string                 `protobuf:"bytes,1,opt,name=agent,proto3" json:"agent,omitempty"`
+	SessionId string                 `protobuf:"bytes,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Client    string                 `protobuf:"bytes,3,opt,name=client,proto3" json:"client,omitempty"`
+	Mailbox   string                 `protobuf:"bytes,4,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Listener  bool                   `protobuf:"varint,5,opt,name=listener,proto3" json:"listener,omitempty"`
+	Window    uint32                 `protobuf:"varint,6,opt,name=window,proto3" json:"window,omitempty"`
+	// Tasks that count in its window. For a while after their shard has got a new owner, it may hold more.
+	InFlight     uint32   `protobuf:"varint,7,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	Types        []string `protobuf:"bytes,8,rep,name=types,proto3" json:"types,omitempty"`
+	Peer         string   `protobuf:"bytes,9,opt,name=peer,proto3" json:"peer,omitempty"`
+	Connected    bool     `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
+	AttachedAtMs int64    `protobuf:"varint,11,opt,name=attached_at_ms,json=attachedAtMs,proto3" json:"attached_at_ms,omitempty"`
 	// The number that the client chose for the attachment. A split capability has one view per part; further parts have
 	// numbers from 2^31 on.
 	Attachment    uint32 `protobuf:"varint,12,opt,name=attachment,proto3" json:"attachment,omitempty"`

@@ -28,7 +28,7 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
       mailbox,
       error,
       heldSinceMs: milliseconds(holders.since(slot)),
-      holderGone: holders.consumer(slot) === undefined,
+      holderGone: !holders.consumer(slot) && holders.agentOf(holders.holderOf(slot), slot) === '',
     };
   }
   const throttledMs = throttledFor(owner, slot, now);

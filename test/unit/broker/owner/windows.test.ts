@@ -1,5 +1,6 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import fc from 'fast-check';
+import { waitOf } from '../../../../src/broker/questions/waits.ts';
 import { Workforce } from '../../../support/workforce.ts';
 
 describe('a task that came through an attachment that is gone', () => {
@@ -44,6 +45,7 @@ describe('what a session held at the former owner', () => {
     program.workers[0]!.resize(1);
     program.changeOwner();
     expect(program.executors()).toEqual(['ann', 'ann', 'ann']);
+    for (const { slot } of program.leases) expect(waitOf(program.owner, slot, 0)?.holderGone).toBe(false);
     const held = [0, 0, 0].map((first) => (program.complete(first), program.leases.length));
     expect(held).toEqual([2, 1, 1]);
   });

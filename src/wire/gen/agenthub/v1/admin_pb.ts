@@ -190,6 +190,8 @@ export type AgentView = Message<"agenthub.v1.AgentView"> & {
   window: number;
 
   /**
+   * Tasks that count in its window. For a while after their shard has got a new owner, it may hold more.
+   *
    * @generated from field: uint32 in_flight = 7;
    */
   inFlight: number;
