@@ -7,7 +7,8 @@ import { watched } from '../watch.ts';
 const TEXT = `
 CPU time of the broker's process (all threads) for one task from its publish to its completion, in the closed loop of
 the measurement \`native\`: 150-byte tasks in batches of 100, file log with fsync. *Agents*: tasks go to one agent after
-the other, so with many agents each batch goes to 100 mailboxes; the agents share sessions, up to 1,000 in one. *Backlog*: tasks
+the other, so with many agents each batch goes to 100 mailboxes; the agents share sessions, up to 1,000 in one. *Workers*: as many
+agents, but all of them take turns at one capability. *Backlog*: tasks
 that are queued in the 16 mailboxes before the work begins; for each one completed a new one comes behind them.
 Contenders take turns. Other programs on the machine can only add to a cost, so each figure is the lowest of its turns.
 What the load's own process uses is not in it.
@@ -26,25 +27,39 @@ export async function growth(rig: Rig): Promise<Report> {
   const counts = rig.quick ? [10, 1000] : [10, 100, 1000, 10_000, 100_000];
   const backlogs = rig.quick ? [0, 100_000] : [0, 10_000, 100_000, 1_000_000];
   const byAgents = new Map<number, Point[]>(counts.map((count) => [count, []]));
+  const byWorkers = new Map<number, Point[]>([counts[0]!, counts.at(-1)!].map((count) => [count, []]));
   const byBacklog = new Map<number, Point[]>(backlogs.map((count) => [count, []]));
   for (let turn = 1; turn <= turns; turn++) {
     for (const count of counts) {
       rig.tell(`turn ${turn} of ${turns}: ${count} agents`);
-      byAgents.get(count)!.push(await point(rig, span, count, 0));
+      byAgents.get(count)!.push(await point(rig, span, agents(count), 0));
+    }
+    for (const [count, points] of byWorkers) {
+      rig.tell(`turn ${turn} of ${turns}: ${count} workers`);
+      points.push(await point(rig, span, Array<string>(count).fill('type:summarize'), 0));
     }
     for (const count of backlogs) {
       rig.tell(`turn ${turn} of ${turns}: backlog of ${count}`);
-      byBacklog.get(count)!.push(await point(rig, span, 16, count));
+      byBacklog.get(count)!.push(await point(rig, span, agents(16), count));
     }
   }
   return {
     text: TEXT,
-    targets: [target('agents', byAgents), target('queued tasks', byBacklog)],
+    targets: [
+      target('agents', byAgents),
+      target('workers of one capability', byWorkers),
+      target('queued tasks', byBacklog),
+    ],
     tables: [
       {
         title: 'By agents',
         columns: ['agents', 'CPU, µs a task', '× the first', 'tasks/s'],
         rows: rows(byAgents),
+      },
+      {
+        title: 'By workers of one capability',
+        columns: ['workers', 'CPU, µs a task', '× the first', 'tasks/s'],
+        rows: rows(byWorkers),
       },
       {
         title: 'By backlog',
@@ -64,21 +79,25 @@ export async function growth(rig: Rig): Promise<Report> {
         ],
       },
     ],
-    raw: { byAgents: Object.fromEntries(byAgents), byBacklog: Object.fromEntries(byBacklog) },
+    raw: {
+      byAgents: Object.fromEntries(byAgents),
+      byWorkers: Object.fromEntries(byWorkers),
+      byBacklog: Object.fromEntries(byBacklog),
+    },
   };
 }
 
 function point(
   rig: Rig,
   span: { warmMs: number; measureMs: number },
-  count: number,
+  mailboxes: readonly string[],
   backlog: number,
 ): Promise<Point> {
-  const shape = usual(agents(count), 'task');
+  const shape = usual(mailboxes, 'task');
   return rig.broker({}, ({ child, port }) =>
     rig.load(async (load) => {
       if (backlog > 0) await load.ask('fillLoad', { ...shape, port, tasks: backlog, first: 1e10 });
-      const workers = Math.ceil(count / 1000);
+      const workers = Math.ceil(mailboxes.length / 1000);
       const { output, cpuUs } = await watched(child, () =>
         load.ask('nativeLoad', { ...shape, ...span, port, outstanding: 128, workers }),
       );
