@@ -99,7 +99,8 @@ async function wave(): Promise<Memory> {
 }
 
 test(`${SESSIONS} sessions that were opened and dropped leave the memory where it was`, async () => {
-  // The first wave is a warm-up: code is compiled, and tables grow to the size that a crowd needs.
+  // A warm-up: code is compiled, and tables grow to the size that a crowd needs. That goes on into the next wave.
+  await wave();
   const first = await wave();
   const second = await wave();
   // One kilobyte left by each session would be 10 MB.
