@@ -95,35 +95,6 @@ class Adaptive {
   }
 }
 
-/** The window of an attachment, and how much of it is in use. */
-class Credit {
-  window = 0;
-  inFlight = 0;
-  private isAdaptive = false;
-  /** Created when the first task has ended, because most attachments of a large crowd are idle. */
-  private adaptive: Adaptive | undefined;
-
-  constructor(spec: ConsumerSpec) {
-    this.resize(spec.window, spec);
-  }
-
-  /** Sets the window; 0: adaptive. */
-  resize(window: number, { maxWindow }: ConsumerSpec): void {
-    const isAdaptive = window === 0;
-    if (isAdaptive && this.isAdaptive) return;
-    this.isAdaptive = isAdaptive;
-    this.adaptive = undefined;
-    this.window = isAdaptive ? creditOf(maxWindow).window : Math.min(window, maxWindow);
-  }
-
-  settledOne(tookMs: number, now: number, spec: ConsumerSpec): void {
-    this.inFlight--;
-    if (!this.isAdaptive) return;
-    this.adaptive ??= new Adaptive(spec);
-    this.window = this.adaptive.settledOne(this.window, tookMs, now);
-  }
-}
-
 function creditOf(bound: number): CreditWindow {
   return new CreditWindow({ acknowledged: true, bound, smoothingMs: SMOOTHING_MS });
 }
@@ -136,7 +107,6 @@ export class Consumer implements Attachment {
   readonly sink: Sink;
   readonly listener: boolean;
   readonly filtered: boolean;
-  readonly session: string;
   /** The same attachment at the lane of its session, or at the reply mailbox if this is the one at the lane. */
   twin: Consumer | undefined;
   /**
@@ -149,7 +119,12 @@ export class Consumer implements Attachment {
   previous: this | undefined;
   /** Set when other listeners are ready for a copy and this one is not: whether they have waited long enough. */
   delay: { over: boolean } | undefined;
-  private readonly credit: Credit;
+  /** Has the window and its count for both twins. They are no object of their own, to save memory in a large crowd. */
+  private readonly first: Consumer;
+  private size = 0;
+  private held = 0;
+  /** Whether the window adapts. Becomes an object when the first task has ended, because most of a crowd are idle. */
+  private adaptive: Adaptive | boolean = false;
 
   /** `id` and `mailbox` are numbers that the owner has given, see `Owner.attach`. */
   constructor(id: number, mailbox: number, spec: ConsumerSpec, twin?: Consumer) {
@@ -159,10 +134,14 @@ export class Consumer implements Attachment {
     this.sink = spec.sink;
     this.listener = spec.listener;
     this.filtered = spec.types.size > 0;
-    this.session = spec.sink.session;
-    this.credit = twin?.credit ?? new Credit(spec);
+    this.first = twin ?? this;
     this.twin = twin;
     if (twin) twin.twin = this;
+    else this.resize(spec.window);
+  }
+
+  get session(): string {
+    return this.sink.session;
   }
 
   get types(): ReadonlySet<string> {
@@ -171,16 +150,23 @@ export class Consumer implements Attachment {
 
   /** How many tasks it may hold at a time, together with its twin. */
   get window(): number {
-    return this.credit.window;
+    return this.first.size;
   }
 
   /** Sets the window that the client wants; 0: adaptive. */
   resize(window: number): void {
-    this.credit.resize(window, this.spec);
+    const { first, spec } = this;
+    if (window === 0 && first.adaptive !== false) return;
+    first.adaptive = window === 0;
+    first.size = window === 0 ? creditOf(spec.maxWindow).window : Math.min(window, spec.maxWindow);
   }
 
   get inFlight(): number {
-    return this.credit.inFlight;
+    return this.first.held;
+  }
+
+  set inFlight(tasks: number) {
+    this.first.held = tasks;
   }
 
   /** How many more tasks it would take. */
@@ -188,12 +174,12 @@ export class Consumer implements Attachment {
     return Math.max(0, this.window - this.inFlight);
   }
 
-  set inFlight(tasks: number) {
-    this.credit.inFlight = tasks;
-  }
-
   /** Counts a task that has ended `tookMs` after its delivery. An adaptive window adapts. */
   settledOne(tookMs: number, now: number): void {
-    this.credit.settledOne(tookMs, now, this.spec);
+    const { first } = this;
+    first.held--;
+    if (first.adaptive === false) return;
+    if (first.adaptive === true) first.adaptive = new Adaptive(this.spec);
+    first.size = first.adaptive.settledOne(first.size, tookMs, now);
   }
 }
