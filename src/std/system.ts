@@ -35,16 +35,14 @@ export function packageVersion(): string {
   return (JSON.parse(manifest) as { version: string }).version;
 }
 
-/**
- * Makes V8 count the memory of buffers as part of the heap, so that it runs a full garbage collection when the total
- * has grown. By default, V8 runs one whenever 64 MB of buffers have been allocated, even if they are long gone: in a
- * busy broker that is more than once a second, and doubles the 99th percentile of task latency
- * (https://github.com/nodejs/node/issues/61967).
- *
- * The setting affects the whole process, so it is only for processes that run nothing but a broker.
- */
-export function countBuffers(): void {
+/** Sets V8 up for a busy broker. This affects the whole process, so it is only for those that run nothing else. */
+export function tuneV8(): void {
+  // Buffers count as part of the heap. By default, there is a full garbage collection whenever 64 MB of them have been
+  // allocated, even if they are long gone: more than once a second, which doubles the 99th percentile of task latency
+  // (https://github.com/nodejs/node/issues/61967).
   setFlagsFromString('--external-memory-accounted-in-global-limit');
+  // A task passes through many small functions. By default, the compiler inlines only 920 bytes of them into one.
+  setFlagsFromString('--max-inlined-bytecode-size-cumulative=3000');
 }
 
 /**

@@ -5,7 +5,7 @@ import type { BrokerProcess } from '../embedded.ts';
 import { startBroker } from '../embedded.ts';
 import type { HttpSubject } from '../edge/http.ts';
 import { HubError, toHubError } from '../std/errors.ts';
-import { countBuffers } from '../std/system.ts';
+import { tuneV8 } from '../std/system.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
 import type { Answers, FromWorker, Question, Start, ToWorker } from './messages.ts';
 import { faultOf } from './messages.ts';
@@ -16,7 +16,7 @@ let logger: Logger | undefined;
 let broker: BrokerProcess | undefined;
 let stopping = false;
 
-countBuffers();
+tuneV8();
 // A terminal sends these to all processes; the primary decides what to do.
 process.on('SIGINT', () => {});
 process.on('SIGHUP', () => {});

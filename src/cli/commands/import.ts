@@ -6,7 +6,7 @@ import { hasLog, shardsOf } from '../../log/disk.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError, retryable, toHubError } from '../../std/errors.ts';
 import { silent } from '../../std/logger.ts';
-import { countBuffers } from '../../std/system.ts';
+import { tuneV8 } from '../../std/system.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { errorOfRefusal } from '../../wire/status.ts';
@@ -138,7 +138,7 @@ async function sourceOf(config: Config): Promise<Config> {
 
 /** Starts a private broker on the log. */
 async function open(cli: Cli, command: Command, config: Config): Promise<BrokerProcess> {
-  countBuffers();
+  tuneV8();
   const { data, nats, shards, cluster, service } = config;
   const usual = loadConfig({ env: {}, flags: {} }).config;
   const { startBroker } = await import('../../embedded.ts');

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import type { Config } from '../../config/schema.ts';
 import { withoutLogin } from '../../std/address.ts';
 import type { HubError } from '../../std/errors.ts';
-import { countBuffers } from '../../std/system.ts';
+import { tuneV8 } from '../../std/system.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
 import type { Cli } from '../cli.ts';
 import { aborted } from '../terminal.ts';
@@ -65,7 +65,7 @@ async function start(cli: Cli, config: Config, logger: Logger, threshold: LogThr
     const workers = await startWorkers(config, logger, threshold, cli.version);
     return { ...workers, failed: new Promise(() => {}) };
   }
-  countBuffers();
+  tuneV8();
   const { startEmbedded } = await import('../../embedded.ts');
   const embedded = await startEmbedded(config, logger, threshold);
   const { id, log } = embedded.broker;

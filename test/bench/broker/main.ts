@@ -1,7 +1,7 @@
 import { loadConfig } from '../../../src/config/load.ts';
 import type { Embedded } from '../../../src/embedded.ts';
 import { startEmbedded } from '../../../src/embedded.ts';
-import { countBuffers } from '../../../src/std/system.ts';
+import { tuneV8 } from '../../../src/std/system.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { answer } from '../child.ts';
 import { partOf } from '../sampling.ts';
@@ -57,5 +57,5 @@ const calls = {
 export type BrokerCalls = typeof calls;
 
 // As `agenthub serve` does.
-countBuffers();
+tuneV8();
 answer(calls, () => hub?.stop());
