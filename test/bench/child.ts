@@ -1,6 +1,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { COMPILED } from '../support/serve.ts';
 
 /** The functions that a process of the benchmark offers. */
 type Calls<Interface> = { [Name in keyof Interface]: (input: never) => unknown };
@@ -31,7 +32,10 @@ export class Child<Interface extends Calls<Interface>> {
   /** @param script its path, relative to this folder. @param options for Node, such as `--cpu-prof`. */
   constructor(script: string, options: readonly string[] = []) {
     const path = fileURLToPath(new URL(script, import.meta.url));
-    this.process = fork(path, { execArgv: [...options], serialization: 'advanced' });
+    // As for `./agenthub`. Otherwise Node strips the types with WebAssembly, whose growing memory detaches buffers; V8 then
+    // checks for that at every access to a typed array, which an installed broker is spared.
+    const env = { NODE_COMPILE_CACHE: COMPILED, ...process.env };
+    this.process = fork(path, { env, execArgv: [...options], serialization: 'advanced' });
     this.process.on('message', ({ id, output, error }: Answer) => {
       const call = this.waiting.get(id);
       this.waiting.delete(id);

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 const ROOT = `${import.meta.dirname}/../..`;
 const MAIN = `${ROOT}/src/cli/main.ts`;
 /** Most of a process's start is compilation. Processes that end normally keep the compiled code here. */
-const COMPILED = `${ROOT}/node_modules/.cache/compiled`;
+export const COMPILED = `${ROOT}/node_modules/.cache/compiled`;
 
 /** How a process has ended, and what it has written. */
 export interface Ended {

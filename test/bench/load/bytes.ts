@@ -3,7 +3,8 @@ import { LEASE_BYTES } from '../../../src/wire/lease.ts';
 import { ServerFrameWriter } from '../../../src/wire/server-frame.ts';
 import { writeTask } from '../../../src/wire/task.ts';
 
-const ID_DIGITS = 12;
+/** The length of the ids of tasks. */
+export const ID_DIGITS = 12;
 const PLACE = '#'.repeat(ID_DIGITS);
 
 /** Everything that the bytes of a batch depend on. */
@@ -19,8 +20,9 @@ export interface BatchShape {
 /** A prepared batch. Only the ids of its tasks are filled in for each use. */
 export class BatchTemplate {
   readonly tasks: number;
-  private readonly body: Buffer;
-  private readonly ids: number[] = [];
+  /** The serialized tasks, and where their ids are. */
+  readonly body: Buffer;
+  readonly ids: number[] = [];
 
   constructor({ tasks, taskBytes, mailboxes, requester }: BatchShape) {
     this.tasks = tasks;
@@ -46,13 +48,6 @@ export class BatchTemplate {
       writeDigits(frame, head.length + ids[index]!, first + index);
     return frame;
   }
-}
-
-/** Reads the number that {@link BatchTemplate} has written as the id of a delivered task. */
-export function numberOf(bytes: Uint8Array, bodyStart: number): number {
-  let number = 0;
-  for (let at = bodyStart + 2; at < bodyStart + 2 + ID_DIGITS; at++) number = number * 10 + bytes[at]! - 48;
-  return number;
 }
 
 /** A frame of the same length as the deliveries of such a batch. */

@@ -6,7 +6,6 @@ import { attachLoad, fillLoad } from './crowd.ts';
 import type { Agents } from './fleet.ts';
 import { Fleet } from './fleet.ts';
 import { barePingLoad, flushLoad, pingLoad } from './latency.ts';
-import { bareOpenLoad, openLoad } from './open.ts';
 import { queueLoad } from './queue.ts';
 
 const fleet = new Fleet();
@@ -19,8 +18,6 @@ const calls = {
   pingLoad,
   barePingLoad,
   flushLoad,
-  openLoad,
-  bareOpenLoad,
   queueLoad,
   fillLoad,
   attachLoad,

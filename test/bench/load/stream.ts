@@ -7,7 +7,10 @@ import type { DeliveryScan } from '../../../src/wire/server-frame.ts';
 import { ServerFrameReader } from '../../../src/wire/server-frame.ts';
 import { serviceDefinition } from '../../../src/wire/service.ts';
 
-const CONNECT = serviceDefinition(Broker, ['connect']).connect;
+/** The method of sessions. */
+export const CONNECT = serviceDefinition(Broker, ['connect']).connect;
+/** The window of workers, in tasks. */
+export const WINDOW = 4096;
 const CHANNEL = {
   'grpc.use_local_subchannel_pool': 1,
   'grpc.max_receive_message_length': -1,
@@ -102,7 +105,7 @@ export class FrameSession {
   }
 
   /** Opens the session and attaches it to the mailboxes. Resolves when all are attached. */
-  async open(mailboxes: readonly string[], window = 4096): Promise<void> {
+  async open(mailboxes: readonly string[], window = WINDOW): Promise<void> {
     this.stream.write(encodeFrame({ hello: { client: 'bench' } }));
     await this.until(() => this.greeted);
     this.heart = setInterval(() => this.write(encodeFrame({ heartbeat: {} })), 2000);

@@ -1,4 +1,5 @@
 import { median, quantile, short } from '../figures.ts';
+import { openLoad } from '../load/open.ts';
 import { agents, usual } from '../load/shapes.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
@@ -24,7 +25,7 @@ Medians of the turns.
 /** Measures how long tasks take through a log in NATS, and how long a broker takes to read it again. */
 export async function durable(rig: Rig): Promise<Report> {
   const [turns, count, queued] = rig.quick ? [1, 500, 20_000] : [3, 5000, 1_000_000];
-  const span = rig.quick ? { warmMs: 500, measureMs: 1500 } : { warmMs: 3000, measureMs: 8000 };
+  const span = rig.quick ? { warmMs: 500, measureMs: 1500 } : { warmMs: 5000, measureMs: 8000 };
   const pings: number[][] = [];
   const halves: { rate: number; p50: number; p99: number }[] = [];
   const recoveries: number[] = [];
@@ -47,8 +48,7 @@ export async function durable(rig: Rig): Promise<Report> {
           const rate = (most.tasks / most.ms) * 500;
           tell(`${short(rate)} tasks/s`);
           const open = { ...shape, ...span, port, tasksPerSecond: rate, first: 2e9 };
-          const { delivered } = await load.ask('openLoad', open);
-          halves.push({ rate, ...delivered });
+          halves.push({ rate, ...(await openLoad(open)) });
           tell(`${short(queued)} tasks stay`);
           await load.ask('fillLoad', { ...usual([MAILBOX]), port, tasks: queued, first: 3e9 });
         }),

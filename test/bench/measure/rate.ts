@@ -5,6 +5,7 @@ import { watchHost } from '../host.ts';
 import { deliveryFrame } from '../load/bytes.ts';
 import { agents, usual } from '../load/shapes.ts';
 import type { Delays } from '../load/open.ts';
+import { bareOpenLoad, openLoad } from '../load/open.ts';
 import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
 
@@ -19,7 +20,8 @@ const TEXT = `
 First the most tasks a second that go through (closed loop, as in the measurement \`native\`), then parts of that rate
 in an open loop: batches of 100 are published at their times whether or not the broker keeps up, and a delay counts
 from the time at which the task was due, not from that at which it could be sent, so that no stall hides
-(coordinated omission). File log with fsync, 16 mailboxes. Medians of the turns.
+(coordinated omission). The clients of the open loop are in Go, and complete every task. File log with fsync, 16 mailboxes.
+Medians of the turns.
 
 Nothing is delivered before it is on the device, so the first row is the device alone: writes of ${FLUSH_BYTES / 1024} KiB with
 fdatasync, one after the other, and nothing beside them. The second is what this machine and grpc-js take of it: as many
@@ -31,7 +33,7 @@ a machine by a quota stops it for milliseconds at a time, and from about 1 % on 
 
 /** Measures how long tasks take under load. */
 export async function rate(rig: Rig): Promise<Report> {
-  const [turns, warmMs, measureMs] = rig.quick ? [1, 500, 1500] : [5, 3000, 8000];
+  const [turns, warmMs, measureMs] = rig.quick ? [1, 500, 1500] : [5, 5000, 8000];
   const shape = usual(agents(16));
   const saturated: number[] = [];
   const flushes: number[] = [];
@@ -55,14 +57,7 @@ export async function rate(rig: Rig): Promise<Report> {
           const first = (index + 1) * 1e9;
           const tasksPerSecond = most * part;
           const host = watchHost();
-          const { delivered } = await load.ask('openLoad', {
-            ...shape,
-            port,
-            tasksPerSecond,
-            warmMs,
-            measureMs,
-            first,
-          });
+          const delivered = await openLoad({ ...shape, port, tasksPerSecond, warmMs, measureMs, first });
           delays.get(part)!.push(delivered);
           withheld.get(part)!.push(host());
         }
@@ -74,7 +69,7 @@ export async function rate(rig: Rig): Promise<Report> {
       const delivery = deliveryFrame({ ...shape, tasks: shape.batch, requester: '' });
       const port = await peer.ask('start', { delivery, ack: Buffer.alloc(8) });
       const half = { ...shape, port, tasksPerSecond, warmMs, measureMs, first: 0 };
-      bare.push(await rig.load((load) => load.ask('bareOpenLoad', half)));
+      bare.push(await bareOpenLoad(half));
     });
   }
   const most = median(saturated);

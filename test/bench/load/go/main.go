@@ -1,47 +1,26 @@
-// Command load makes unary calls as programs in Go do, and counts what a subscriber gets of them. It knows nothing of the
-// messages: each request is a template with a number in it. Its only argument and its output are JSON, see gobus.ts.
+// Command load makes load as programs in Go do, from messages that others have prepared. Its argument names the kind of
+// load. Its input and its output are JSON, see ../go.ts.
 package main
 
 import (
-	"context"
 	"encoding/json"
-	"fmt"
 	"os"
-	"sync"
-	"syscall"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-type load struct {
-	Address     string
-	Connections int
-	Callers     int
-	WarmMs      int64
-	MeasureMs   int64
-	// The method, its request, and where the number is in it.
-	Call    string
-	Request []byte
-	Place   int
-	Digits  int
-	// The same for the subscription. A delivery has the number at Delivered.
-	Subscribe    string
-	Subscription []byte
-	Delivered    int
+func main() {
+	map[string]func(){
+		"calls": func() { answer(calls.run) },
+		"open":  func() { answer(open.run) },
+	}[os.Args[1]]()
 }
 
-type done struct {
-	Tasks     int     `json:"tasks"`
-	All       int     `json:"all"`
-	Ms        float64 `json:"ms"`
-	LoadCPUUs int64   `json:"loadCpuUs"`
-	From      float64 `json:"from"`
-	To        float64 `json:"to"`
-	Accepted  int     `json:"accepted"`
-	Delivered int     `json:"delivered"`
-	Lost      int     `json:"lost"`
+func answer[Load, Result any](run func(Load) Result) {
+	var asked Load
+	must(json.NewDecoder(os.Stdin).Decode(&asked))
+	must(json.NewEncoder(os.Stdout).Encode(run(asked)))
 }
 
 // Bytes instead of messages.
@@ -50,119 +29,21 @@ type raw struct{}
 func (raw) Marshal(from any) ([]byte, error) { return *(from.(*[]byte)), nil }
 func (raw) Name() string                     { return "proto" }
 func (raw) Unmarshal(data []byte, to any) error {
-	*(to.(*[]byte)) = append([]byte(nil), data...)
+	into := to.(*[]byte)
+	*into = append((*into)[:0], data...)
 	return nil
 }
 
-func main() {
-	var asked load
-	if err := json.Unmarshal([]byte(os.Args[1]), &asked); err != nil {
-		panic(err)
-	}
-	if err := json.NewEncoder(os.Stdout).Encode(asked.run()); err != nil {
-		panic(err)
-	}
-}
-
-func (l load) dial() *grpc.ClientConn {
-	connection, err := grpc.NewClient(l.Address,
+func dial(address string, options ...grpc.DialOption) *grpc.ClientConn {
+	connection, err := grpc.NewClient(address, append(options,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.ForceCodec(raw{})))
-	if err != nil {
-		panic(err)
-	}
+		grpc.WithDefaultCallOptions(grpc.ForceCodec(raw{})))...)
+	must(err)
 	return connection
 }
 
-func (l load) run() done {
-	var lock sync.Mutex
-	delivered := map[string]bool{}
-	stream, err := l.dial().NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true}, l.Subscribe)
+func must(err error) {
 	if err != nil {
 		panic(err)
 	}
-	if err := stream.SendMsg(&l.Subscription); err != nil {
-		panic(err)
-	}
-	go func() {
-		for {
-			var message []byte
-			if stream.RecvMsg(&message) != nil {
-				return
-			}
-			lock.Lock()
-			delivered[string(message[l.Delivered:l.Delivered+l.Digits])] = true
-			lock.Unlock()
-		}
-	}()
-	// The broker does not tell when a subscription is active.
-	time.Sleep(500 * time.Millisecond)
-
-	begin := time.Now().Add(time.Duration(l.WarmMs) * time.Millisecond)
-	end := begin.Add(time.Duration(l.MeasureMs) * time.Millisecond)
-	accepted := make([][]string, l.Callers)
-	measured := make([]int, l.Callers)
-	var callers sync.WaitGroup
-	connections := make([]*grpc.ClientConn, l.Connections)
-	for index := range connections {
-		connections[index] = l.dial()
-	}
-	for caller := range l.Callers {
-		callers.Go(func() {
-			for now := time.Now(); now.Before(end); now = time.Now() {
-				number := fmt.Sprintf("%0*d", l.Digits, len(accepted[caller])*l.Callers+caller)
-				request := append([]byte(nil), l.Request...)
-				copy(request[l.Place:], number)
-				var answer []byte
-				connection := connections[caller%l.Connections]
-				if err := connection.Invoke(context.Background(), l.Call, &request, &answer); err != nil {
-					panic(err)
-				}
-				accepted[caller] = append(accepted[caller], number)
-				if now.After(begin) {
-					measured[caller]++
-				}
-			}
-		})
-	}
-	time.Sleep(time.Until(begin))
-	before := cpuUs()
-	time.Sleep(time.Until(end))
-	used := cpuUs() - before
-	callers.Wait()
-
-	result := done{Ms: float64(l.MeasureMs), LoadCPUUs: used, From: unixMs(begin), To: unixMs(end)}
-	for caller := range accepted {
-		result.Tasks += measured[caller]
-		result.All += len(accepted[caller])
-	}
-	result.Accepted = result.All
-	for waited := 0; waited < 100; waited++ {
-		result.Lost = 0
-		lock.Lock()
-		for _, numbers := range accepted {
-			for _, number := range numbers {
-				if !delivered[number] {
-					result.Lost++
-				}
-			}
-		}
-		result.Delivered = len(delivered)
-		lock.Unlock()
-		if result.Lost == 0 {
-			break
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-	return result
-}
-
-func unixMs(at time.Time) float64 { return float64(at.UnixNano()) / 1e6 }
-
-func cpuUs() int64 {
-	var used syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
-		panic(err)
-	}
-	return (used.Utime.Nano() + used.Stime.Nano()) / 1000
 }

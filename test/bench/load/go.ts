@@ -1,0 +1,16 @@
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+
+const run = promisify(execFile);
+
+/** Makes a kind of load with the clients in `go/`, in a process of their own. Buffers in `load` become `[]byte`. */
+export async function inGo<Result>(kind: 'calls' | 'open', load: object): Promise<Result> {
+  const running = run('go', ['-C', `${import.meta.dirname}/go`, 'run', '.', kind]);
+  running.child.stdin?.end(JSON.stringify(load, asBase64));
+  return JSON.parse((await running).stdout) as Result;
+}
+
+function asBase64(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
+  const original = this[key];
+  return Buffer.isBuffer(original) ? original.toString('base64') : value;
+}

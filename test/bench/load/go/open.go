@@ -1,0 +1,158 @@
+package main
+
+import (
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"time"
+)
+
+// open sends batches at fixed times, whether the broker keeps up or not, and completes what is delivered. Delays count
+// from the time at which a batch was due, not from that at which it was sent. So a stall counts for everything that
+// should have been sent meanwhile (https://www.scylladb.com/2021/04/22/on-coordinated-omission/).
+type open struct {
+	Address, Method string
+	// The first frames of the two streams, and how many attachments that of the worker asks for.
+	Publisher, Worker []byte
+	Attachments       int
+	// The batches, which are sent in turn. Their tasks get the ids First, First + 1 …
+	Templates []template
+	First     int
+	Digits    int
+	EveryMs   float64
+	// How many batches are sent, and how many of them are the warm-up.
+	Batches, Warm int
+	// If set, the peer is no broker. It answers each batch with a frame that is larger, and gets this for it.
+	BareSettlement []byte
+}
+
+// template has the serialized tasks of a batch, and where their ids are.
+type template struct {
+	Body []byte
+	IDs  []int
+}
+
+// delays are in milliseconds.
+type delays struct {
+	Count int     `json:"count"`
+	P50   float64 `json:"p50"`
+	P90   float64 `json:"p90"`
+	P99   float64 `json:"p99"`
+	P999  float64 `json:"p999"`
+	Most  float64 `json:"most"`
+}
+
+func (l open) run() delays {
+	// One thread does it all, and collects garbage rarely: the broker needs the processors.
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(400)
+	worker := connect(l.Address, l.Method, l.Worker)
+	publisher := connect(l.Address, l.Method, l.Publisher)
+	work := l.workBare
+	if l.BareSettlement == nil {
+		work = l.work
+		l.awaitAttachments(worker)
+		go worker.beat()
+		go publisher.beat()
+	}
+	go l.readAcks(publisher)
+	began := time.Now().Add(200 * time.Millisecond)
+	due := func(batch int) time.Time { return began.Add(time.Duration(float64(batch) * l.EveryMs * 1e6)) }
+	go l.publish(publisher, due)
+
+	taken := make([]time.Duration, 0, l.Batches*l.size())
+	work(worker, func(batch int, at time.Time) {
+		if batch >= l.Warm {
+			taken = append(taken, at.Sub(due(batch)))
+		}
+	})
+	slices.Sort(taken)
+	at := func(part float64) float64 { return taken[int(part*float64(len(taken)-1))].Seconds() * 1000 }
+	return delays{len(taken), at(0.5), at(0.9), at(0.99), at(0.999), at(1)}
+}
+
+// size is the number of tasks in a batch.
+func (l open) size() int { return len(l.Templates[0].IDs) }
+
+func (l open) publish(publisher *stream, due func(int) time.Time) {
+	alarm := newAlarm()
+	for batch := range l.Batches {
+		template := l.Templates[batch%len(l.Templates)]
+		for index, place := range template.IDs {
+			id := l.First + batch*l.size() + index
+			for at := place + l.Digits - 1; at >= place; at, id = at-1, id/10 {
+				template.Body[at] = '0' + byte(id%10)
+			}
+		}
+		frame := batchFrame(clientPublish, batch+1, template.Body)
+		alarm.sleepUntil(due(batch))
+		publisher.send(frame)
+	}
+}
+
+func (l open) readAcks(publisher *stream) {
+	for {
+		frame := publisher.receive()
+		if l.BareSettlement != nil {
+			continue
+		}
+		for number, value := range fields(frame) {
+			if number == serverPublished {
+				expectNo(publishedRefusal, value)
+			}
+		}
+	}
+}
+
+func (l open) awaitAttachments(worker *stream) {
+	for left := l.Attachments; left > 0; {
+		for number, value := range fields(worker.receive()) {
+			if number == serverAttached {
+				expectNo(attachedRefusal, value)
+				left--
+			}
+		}
+	}
+}
+
+// work returns when the completions of all tasks are acknowledged. Otherwise the broker would deliver the last ones
+// again during the next measurement.
+func (l open) work(worker *stream, delivered func(batch int, at time.Time)) {
+	var settlements, settlement []byte
+	for left, sent, settled := l.Batches*l.size(), 0, 0; left > 0 || settled < sent; {
+		frame := worker.receive()
+		now := time.Now()
+		settlements = settlements[:0]
+		for number, value := range fields(frame) {
+			switch number {
+			case serverSettled:
+				expectNo(settledRefusal, value)
+				settled++
+			case serverDelivery:
+				id := 0
+				for _, digit := range field(field(value, deliveryTask), taskID) {
+					id = 10*id + int(digit-'0')
+				}
+				delivered((id-l.First)/l.size(), now)
+				left--
+				settlement = withField(settlement[:0], settlementLease, field(value, deliveryLease))
+				settlement = withField(settlement, isCompleted, nil)
+				settlements = withField(settlements, batchItem, settlement)
+			}
+		}
+		if len(settlements) > 0 {
+			sent++
+			worker.send(batchFrame(clientSettle, sent, settlements))
+		}
+	}
+}
+
+func (l open) workBare(worker *stream, delivered func(batch int, at time.Time)) {
+	for batch := 0; batch < l.Batches; {
+		if len(worker.receive()) > len(l.Templates[0].Body) {
+			delivered(batch, time.Now())
+			worker.send(l.BareSettlement)
+			batch++
+		}
+	}
+}
