@@ -288,8 +288,9 @@ async function retire(
   let leases = broker.leases();
   let settledAt = passed();
   const working = (): boolean => {
-    if (broker.leases() < leases) settledAt = passed();
+    const before = leases;
     leases = broker.leases();
+    if (leases < before) settledAt = passed();
     return leases > 0 && broker.sessions.connected > 0 && passed() - settledAt < SETTLING_MS;
   };
   while ((broker.shardsToHandOver > 0 || working() || !broker.settled) && left() > 0)

@@ -1,4 +1,10 @@
+import { keptMailbox } from './shard.ts';
 import { grown } from './task-table.ts';
+
+/** What the name of a mailbox says about it. It is noted once, because names are rarely in the processor's cache. */
+const Role = { other: 0, reply: 1, lane: 2, kept: 3 } as const;
+
+const KEPT = keptMailbox('');
 
 /**
  * The mailboxes of a shard, numbered with small integers. A mailbox exists as long as it holds a task or something else
@@ -14,11 +20,15 @@ export class Mailboxes {
   private readonly ids = new Map<string, number>();
   private readonly free: number[] = [];
   private references = new Uint32Array(0);
-  /** 1 for each lane. */
-  private lanes = new Uint8Array(0);
+  private roles = new Uint8Array(0);
 
   get size(): number {
     return this.ids.size;
+  }
+
+  /** One more than the highest id ever used. The counts of an id that is not in use are 0. */
+  get end(): number {
+    return this.names.length;
   }
 
   /** The id of a mailbox, or -1 if it does not exist. */
@@ -34,7 +44,17 @@ export class Mailboxes {
 
   /** Whether it is a lane: the replies to an agent for a single session. */
   isLane(id: number): boolean {
-    return this.lanes[id] === 1;
+    return this.roles[id] === Role.lane;
+  }
+
+  /** Whether it is for the replies to an agent, which lanes are too. */
+  isForReplies(id: number): boolean {
+    return this.roles[id] === Role.reply || this.isLane(id);
+  }
+
+  /** Whether it holds kept results. */
+  isKept(id: number): boolean {
+    return this.roles[id] === Role.kept;
   }
 
   /** Whether the id is in use. */
@@ -50,7 +70,7 @@ export class Mailboxes {
       if (id >= this.queued.length) this.grow();
       this.names[id] = name;
       this.ids.set(name, id);
-      this.lanes[id] = name.startsWith('reply:') && name.includes('#') ? 1 : 0;
+      this.roles[id] = roleOf(name);
     }
     this.references[id]!++;
     return id;
@@ -78,6 +98,11 @@ export class Mailboxes {
     this.leased = grown(this.leased, new Uint32Array(size));
     this.bytes = grown(this.bytes, new Float64Array(size));
     this.references = grown(this.references, new Uint32Array(size));
-    this.lanes = grown(this.lanes, new Uint8Array(size));
+    this.roles = grown(this.roles, new Uint8Array(size));
   }
+}
+
+function roleOf(name: string): number {
+  if (name.startsWith('reply:')) return name.includes('#') ? Role.lane : Role.reply;
+  return name.startsWith(KEPT) ? Role.kept : Role.other;
 }

@@ -157,10 +157,15 @@ export class ReadyQueues {
   oldest(mailbox: number): number {
     if (this.count(mailbox) === 0) return Infinity;
     const { accepted } = this.state.tasks;
-    const heads = this.heads.subarray(mailbox * LEVELS, (mailbox + 1) * LEVELS);
     let oldest = Infinity;
-    for (const slots of [heads, ...this.heaps(mailbox)])
-      for (const slot of slots) if (slot !== NONE) oldest = Math.min(oldest, accepted[slot]!);
+    for (let level = mailbox * LEVELS; level < (mailbox + 1) * LEVELS; level++) {
+      const head = this.heads[level]!;
+      if (head !== NONE) oldest = Math.min(oldest, accepted[head]!);
+    }
+    // It is asked of all mailboxes at once, and few have heaps.
+    if (!this.returned.has(mailbox) && !this.aside.has(mailbox)) return oldest;
+    for (const heap of this.heaps(mailbox))
+      for (const slot of heap) oldest = Math.min(oldest, accepted[slot]!);
     return oldest;
   }
 

@@ -131,6 +131,11 @@ export class Subscriptions<A extends Attachment> {
     return this.hasWorkers(mailbox) || this.listeners(mailbox).some((one) => takes(one, type));
   }
 
+  /** Visits all attachments. */
+  forEach(visit: (attachment: A) => void): void {
+    for (const attachment of this.byId) if (attachment) visit(attachment);
+  }
+
   /** The mailboxes that somebody is attached to. */
   *mailboxes(): Generator<number> {
     for (const [mailbox, receivers] of this.byMailbox.entries()) if (receivers) yield mailbox;

@@ -1,8 +1,5 @@
 import type { Owner } from '../broker/owner/owner.ts';
-import { keptMailbox } from '../core/shard.ts';
 import { Kind } from '../core/task-table.ts';
-
-const KEPT = keptMailbox('');
 
 /** What the mailboxes of a broker hold, and how much of it is not being worked on. */
 export interface Census {
@@ -25,7 +22,10 @@ export interface Census {
   deadLetters: number;
 }
 
-/** Counts what all mailboxes of these owners hold. */
+/**
+ * Counts what all mailboxes of these owners hold. The broker delivers nothing meanwhile, and is asked every few seconds.
+ * So this and the other counts here look at columns of numbers, not at names, and allocate nothing for a mailbox.
+ */
 export function census(owners: readonly Owner[], now: number): Census {
   const sum: Census = {
     queued: 0,
@@ -45,16 +45,16 @@ export function census(owners: readonly Owner[], now: number): Census {
     sum.mailboxes += mailboxes.size;
     sum.deadLetters += state.deaths.size;
     sum.queued -= state.deaths.size;
-    for (const [name, id] of mailboxes.entries()) {
+    for (let id = 0; id < mailboxes.end; id++) {
       sum.queued += mailboxes.queued[id]!;
       sum.active += mailboxes.leased[id]!;
-      if (name.startsWith(KEPT)) sum.deadLetters -= mailboxes.queued[id]!;
+      if (mailboxes.isKept(id)) sum.deadLetters -= mailboxes.queued[id]!;
       const count = ready.count(id);
       if (count === 0) continue;
       const age = (now - ready.oldest(id)) / 1000;
       sum.oldestSeconds = Math.max(sum.oldestSeconds, age);
       if (subscriptions.idle(id)) sum.backlog += count;
-      if (name.startsWith('reply:') || subscriptions.attachedTo(id)) continue;
+      if (mailboxes.isForReplies(id) || subscriptions.attachedTo(id)) continue;
       sum.unserved += count;
       sum.unservedMailboxes++;
       sum.oldestUnservedSeconds = Math.max(sum.oldestUnservedSeconds, age);
@@ -63,10 +63,7 @@ export function census(owners: readonly Owner[], now: number): Census {
   return sum;
 }
 
-/**
- * The longest time that a worker has held a task, in seconds, for each label of the task types. Examines only the
- * leases of sessions, not the waiting tasks.
- */
+/** The longest time that a worker has held a task, in seconds, for each label of the task types. */
 export function oldestHeld(
   owners: readonly Owner[],
   now: number,
@@ -74,15 +71,13 @@ export function oldestHeld(
 ): ReadonlyMap<string, number> {
   const oldest = new Map<string, number>();
   for (const { state, holders } of owners) {
-    const { tasks, types, sessions } = state;
+    const { tasks, types } = state;
     const since = new Map<number, number>();
-    for (const session of sessions.values()) {
-      for (const slot of state.leasesOf(sessions.find(session))) {
-        if (tasks.kind[slot] !== Kind.task || !holders.isHeld(slot)) continue;
-        const type = tasks.type[slot]!;
-        since.set(type, Math.min(holders.since(slot), since.get(type) ?? Infinity));
-      }
-    }
+    holders.forEach((slot) => {
+      if (tasks.kind[slot] !== Kind.task) return;
+      const type = tasks.type[slot]!;
+      if (holders.since(slot) < (since.get(type) ?? Infinity)) since.set(type, holders.since(slot));
+    });
     for (const [type, at] of since) {
       const label = labelOf(types.text(type));
       oldest.set(label, Math.max((now - at) / 1000, oldest.get(label) ?? 0));
@@ -104,14 +99,14 @@ export interface Attached {
 export function attached(owners: readonly Owner[]): Attached {
   const sum: Attached = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
   for (const { subscriptions } of owners) {
-    for (const mailbox of subscriptions.mailboxes()) {
-      sum.listeners += subscriptions.listeners(mailbox).length;
-      for (const { inFlight, free } of subscriptions.workers(mailbox)) {
+    subscriptions.forEach(({ listener, inFlight, free }) => {
+      if (listener) sum.listeners++;
+      else {
         sum.workers++;
         sum.usedCredit += inFlight;
         sum.freeCredit += free;
       }
-    }
+    });
   }
   return sum;
 }

@@ -80,7 +80,7 @@ export class Stats {
     const { accepted, perSecond, sessions, agents, queued, running } = tenants.figuresOf(namespace);
     return create(StatsResponseSchema, {
       broker: broker.id,
-      version: status.capacity().version,
+      version: status.version,
       uptimeSeconds: (clock.now() - broker.startedAt) / 1000,
       tasksPerSecond: perSecond,
       accepted: BigInt(accepted),
@@ -97,8 +97,8 @@ export class Stats {
   private ofBroker(): StatsResponse {
     const { broker, status, latencies, clock } = this.options;
     const { metrics } = broker;
-    const capacity = status.capacity();
     const tasks = status.tasks();
+    const capacity = status.capacity(tasks);
     const shards = this.options.shards.here();
     const types = [...metrics.taskTypes.entries()].map(([, figures]) => figures);
     const sum = (values: readonly number[]): bigint =>

@@ -47,6 +47,10 @@ export class BrokerStatus {
     this.options = options;
   }
 
+  get version(): string {
+    return this.options.version;
+  }
+
   get activeAgents(): number {
     return this.options.broker.sessions.agents;
   }
@@ -73,11 +77,10 @@ export class BrokerStatus {
     return rate.perSecond();
   }
 
-  /** The document at `/capacity`. */
-  capacity(): Capacity {
+  /** The document at `/capacity`. Pass the {@link tasks} if they are already counted. */
+  capacity(tasks = this.tasks()): Capacity {
     const { broker, clock, connections, version, full } = this.options;
     const natsUser = this.options.natsUser();
-    const tasks = this.tasks();
     const rates = broker.metrics.rates();
     const figures = this.figures();
     return {

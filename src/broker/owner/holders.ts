@@ -436,10 +436,16 @@ export class Holders {
     }
   }
 
+  /** Visits the tasks that sessions hold. It takes a few nanoseconds for each of the others. */
+  forEach(visit: (slot: number) => void): void {
+    const { end } = this.state.tasks;
+    for (let slot = 0; slot < end; slot++) if (this.isHeld(slot)) visit(slot);
+  }
+
   /** Number of tasks that sessions hold. */
   count(): number {
     let count = 0;
-    for (const slot of this.state.tasks.slots()) if (this.isHeld(slot)) count++;
+    this.forEach(() => count++);
     return count;
   }
 }

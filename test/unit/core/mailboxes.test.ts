@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { Mailboxes } from '../../../src/core/mailboxes.ts';
+import { keptMailbox } from '../../../src/core/shard.ts';
 
 describe('a mailbox', () => {
   test('exists as long as somebody refers to it, under one number', () => {
@@ -38,6 +39,18 @@ describe('a mailbox', () => {
       false,
       false,
     ]);
+  });
+
+  test.each([
+    ['reply:planner', true, false],
+    ['reply:planner#7', true, false],
+    [keptMailbox('planner'), false, true],
+    ['dead:reply:planner', false, false],
+    ['planner', false, false],
+  ])('%s: for replies %s, of kept results %s', (name, isForReplies, isKept) => {
+    const mailboxes = new Mailboxes();
+    const id = mailboxes.acquire(name);
+    expect([mailboxes.isForReplies(id), mailboxes.isKept(id)]).toEqual([isForReplies, isKept]);
   });
 
   test('of many keeps its figures when there come more', () => {
