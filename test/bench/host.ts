@@ -1,4 +1,20 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, statfsSync } from 'node:fs';
+
+const RAM_DISK = '/dev/shm';
+/** What the log of a saturated broker may take. Containers have much less. */
+const RAM_BYTES = 2 ** 31;
+
+/** Runs `use` with a new folder on a RAM disk. Does nothing if the machine has none with enough room. */
+export async function onRamDisk(use: (folder: string) => Promise<unknown>): Promise<void> {
+  const disk = existsSync(RAM_DISK) ? statfsSync(RAM_DISK) : undefined;
+  if (!disk || disk.bavail * disk.bsize < RAM_BYTES) return;
+  const folder = mkdtempSync(`${RAM_DISK}/agenthub-`);
+  try {
+    await use(folder);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
 
 /**
  * Begins to watch the host of a virtual machine. The function that it returns gives the part of the processors' time

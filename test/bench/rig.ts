@@ -38,6 +38,7 @@ export interface RigOptions {
 export interface RunningBroker {
   readonly child: Child<BrokerCalls>;
   readonly port: number;
+  readonly httpPort: number;
 }
 
 /** Starts and ends the processes of a measurement. */
@@ -65,8 +66,8 @@ export class Rig {
     const profiling = this.profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${this.profile}`];
     const child = new Child<BrokerCalls>('broker/main.ts', ['--expose-gc', HEAP, ...profiling]);
     try {
-      const { grpc } = await child.ask('start', { 'data-dir': dir, ...flags });
-      return await use({ child, port: grpc });
+      const { grpc, http } = await child.ask('start', { 'data-dir': dir, ...flags });
+      return await use({ child, port: grpc, httpPort: http });
     } finally {
       await child.end();
       rmSync(dir, { recursive: true, force: true });

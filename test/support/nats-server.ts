@@ -18,6 +18,8 @@ export interface NatsServerOptions {
   readonly maxPayload?: number;
   /** The most bytes in its store. Default: 1 GiB. */
   readonly maxStore?: number;
+  /** The folder in which it makes its own. Default: that for temporary files. */
+  readonly folder?: string | undefined;
   /** More lines for the configuration file. */
   readonly more?: string;
 }
@@ -61,12 +63,13 @@ export class NatsServer {
       sync = '1s',
       maxPayload = 8 * 2 ** 20,
       maxStore = 2 ** 30,
+      folder = tmpdir(),
       more = '',
     } = options;
     if (!existsSync(BINARY))
       throw new Error('there is no nats-server to test with; build it: make nats-server');
     this.url = `127.0.0.1:${port}`;
-    this.dir = mkdtempSync(join(tmpdir(), 'agenthub-nats-'));
+    this.dir = mkdtempSync(join(folder, 'agenthub-nats-'));
     const store = `jetstream { store_dir: "${this.dir}/store", max_file_store: ${maxStore}, sync_interval: ${sync} }`;
     this.head = `listen: "${this.url}"\nmax_payload: ${maxPayload}\n${jetstream ? store : ''}\n`;
     this.configure(more);

@@ -1,13 +1,17 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { short } from '../figures.ts';
 import { openLoad } from '../load/open.ts';
 import { agents, usual } from '../load/shapes.ts';
 import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
 
+const WATCHED_MS = 5000;
+
 const TEXT = `
 Agents are attached in 100 sessions with a window of one task each. Each gets one task that it holds and ten that
 stay queued. Then another session works on 16 mailboxes of its own, to which batches of 100 tasks of 150 bytes are
 published at a fixed rate (open loop, as in the measurement \`rate\`), and is measured. File log with fsync.
+In the crowd, \`/metrics\` and \`/capacity\` are read every ${WATCHED_MS / 1000} s, the most often that a \`BrokerCluster\` lets Prometheus.
 `;
 
 const TASKS_PER_SECOND = 20_000;
@@ -17,7 +21,7 @@ export async function crowd(rig: Rig): Promise<Report> {
   const count = rig.quick ? 10_000 : 100_000;
   const span = rig.quick ? { warmMs: 1000, measureMs: 2000 } : { warmMs: 5000, measureMs: 30_000 };
   const probe = { ...usual(agents(16, 'probe')), ...span, tasksPerSecond: TASKS_PER_SECOND };
-  return rig.broker({}, ({ child, port }) =>
+  return rig.broker({}, ({ child, port, httpPort }) =>
     rig.load(async (load) => {
       rig.tell('before the crowd');
       const alone = await openLoad({ ...probe, port, first: 0 });
@@ -34,7 +38,7 @@ export async function crowd(rig: Rig): Promise<Report> {
       const held = await child.ask('held', undefined);
       rig.tell('in the crowd');
       await child.ask('forgetPauses', undefined);
-      const crowded = await openLoad({ ...probe, port, first: 1e9 });
+      const crowded = await monitored(httpPort, () => openLoad({ ...probe, port, first: 1e9 }));
       const { pauses, rssBytes } = await child.ask('usage', { collect: false });
       const rows = [
         ['alone', alone],
@@ -85,4 +89,19 @@ export async function crowd(rig: Rig): Promise<Report> {
       };
     }),
   );
+}
+
+/** Runs `run` while the broker is asked what Prometheus and the operator ask. */
+async function monitored<T>(httpPort: number, run: () => Promise<T>): Promise<T> {
+  let running = true;
+  const ask = async (): Promise<void> => {
+    for (let turn = 0; running; turn++) {
+      const answer = await fetch(`http://127.0.0.1:${httpPort}/${turn % 2 === 0 ? 'metrics' : 'capacity'}`);
+      if (!answer.ok) throw new Error(`${answer.url}: ${answer.status}`);
+      await answer.arrayBuffer();
+      await sleep(WATCHED_MS / 2);
+    }
+  };
+  const [output] = await Promise.all([run().finally(() => (running = false)), ask()]);
+  return output;
 }

@@ -1,6 +1,8 @@
 import { median, quantile, short } from '../figures.ts';
-import { openLoad } from '../load/open.ts';
-import { agents, usual } from '../load/shapes.ts';
+import type { DelaysAt } from '../half.ts';
+import { atHalf } from '../half.ts';
+import { onRamDisk } from '../host.ts';
+import { usual } from '../load/shapes.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
@@ -15,7 +17,8 @@ One broker whose log is in NATS JetStream (one server, file storage, \`sync_inte
 
 - **One at a time**: a task of ${TASK_BYTES} bytes, from its publish to its delivery, as in [latency](latency.md). It is stored
   before that, so the acknowledgement takes no longer.
-- **At half the saturated rate**: batches of 100 in an open loop, as in [latency under load](rate.md).
+- **At half the saturated rate**: batches of 100 in an open loop, as in [latency under load](rate.md). NATS takes no appends to
+  a stream while it flushes it. With its store on a RAM disk, that takes no time: the difference is the device's share.
 - **Recovery**: a broker starts again while one mailbox, and so one shard, holds that many tasks, until it serves the shard.
   Everything is read from NATS.
 
@@ -24,10 +27,11 @@ Medians of the turns.
 
 /** Measures how long tasks take through a log in NATS, and how long a broker takes to read it again. */
 export async function durable(rig: Rig): Promise<Report> {
-  const [turns, count, queued] = rig.quick ? [1, 500, 20_000] : [3, 5000, 1_000_000];
+  const [turns, count, queued] = rig.quick ? [1, 500, 20_000] : [5, 5000, 1_000_000];
   const span = rig.quick ? { warmMs: 500, measureMs: 1500 } : { warmMs: 5000, measureMs: 8000 };
   const pings: number[][] = [];
-  const halves: { rate: number; p50: number; p99: number }[] = [];
+  const halves: DelaysAt[] = [];
+  const inRam: DelaysAt[] = [];
   const recoveries: number[] = [];
   for (let turn = 1; turn <= turns; turn++) {
     const tell = (what: string): void => rig.tell(`turn ${turn} of ${turns}: ${what}`);
@@ -36,19 +40,7 @@ export async function durable(rig: Rig): Promise<Report> {
         rig.load(async (load) => {
           tell('one at a time');
           pings.push(await load.ask('pingLoad', { port, taskBytes: TASK_BYTES, warm: count, count }));
-          tell('saturated');
-          const shape = usual(agents(16));
-          const most = await load.ask('nativeLoad', {
-            ...shape,
-            ...span,
-            port,
-            outstanding: 128,
-            first: 1e9,
-          });
-          const rate = (most.tasks / most.ms) * 500;
-          tell(`${short(rate)} tasks/s`);
-          const open = { ...shape, ...span, port, tasksPerSecond: rate, first: 2e9 };
-          halves.push({ rate, ...(await openLoad(open)) });
+          halves.push(await atHalf(rig, port, span, tell));
           tell(`${short(queued)} tasks stay`);
           await load.ask('fillLoad', { ...usual([MAILBOX]), port, tasks: queued, first: 3e9 });
         }),
@@ -62,9 +54,18 @@ export async function durable(rig: Rig): Promise<Report> {
         if (tasks < queued) throw new Error(`only ${tasks} of ${queued} tasks are back`);
       });
     });
+    const measure = async ({ port }: RunningBroker): Promise<void> => {
+      inRam.push(await atHalf(rig, port, span, (what) => tell(`RAM disk, ${what}`)));
+    };
+    await onRamDisk((folder) => withNats((nats) => broker(rig, nats, measure), folder));
   }
   const ping = (q: number): number => median(pings.map((turn) => quantile(turn, q)));
-  const half = (key: 'rate' | 'p50' | 'p99'): number => median(halves.map((turn) => turn[key]));
+  const half = (key: keyof DelaysAt, turns = halves): number => median(turns.map((turn) => turn[key]));
+  const row = (turns: DelaysAt[], where = ''): string[] => [
+    `${short(half('rate', turns))} tasks/s${where}`,
+    half('p50', turns).toFixed(2),
+    half('p99', turns).toFixed(2),
+  ];
   const recovery = median(recoveries) / 1000;
   return {
     text: TEXT,
@@ -94,7 +95,8 @@ export async function durable(rig: Rig): Promise<Report> {
         columns: ['', 'p50', 'p99'],
         rows: [
           ['one at a time', ping(0.5).toFixed(2), ping(0.99).toFixed(2)],
-          [`${short(half('rate'))} tasks/s`, half('p50').toFixed(2), half('p99').toFixed(2)],
+          row(halves),
+          ...(inRam.length > 0 ? [row(inRam, ', NATS on a RAM disk')] : []),
         ],
       },
     ],
@@ -102,6 +104,7 @@ export async function durable(rig: Rig): Promise<Report> {
     raw: {
       pings: pings.map((turn) => ({ p50: quantile(turn, 0.5), p99: quantile(turn, 0.99) })),
       halves,
+      inRam,
       recoveries,
     },
   };

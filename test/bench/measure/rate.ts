@@ -1,7 +1,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { median, quantile, short } from '../figures.ts';
-import { watchHost } from '../host.ts';
+import type { DelaysAt } from '../half.ts';
+import { atHalf } from '../half.ts';
+import { onRamDisk, watchHost } from '../host.ts';
 import { deliveryFrame } from '../load/bytes.ts';
 import { agents, usual } from '../load/shapes.ts';
 import type { Delays } from '../load/open.ts';
@@ -25,7 +27,8 @@ Medians of the turns.
 
 Nothing is delivered before it is on the device, so the first row is the device alone: writes of ${FLUSH_BYTES / 1024} KiB with
 fdatasync, one after the other, and nothing beside them. The second is what this machine and grpc-js take of it: as many
-bytes at the same times, through a peer that reads and stores nothing (see [native sessions](native.md)).
+bytes at the same times, through a peer that reads and stores nothing (see [native sessions](native.md)). The third is what the
+broker takes: the same log, but on a RAM disk, at half the rate that saturates it there.
 
 *Withheld* is the part of the processors' time in which the host of a virtual machine did not let it run. A host that limits
 a machine by a quota stops it for milliseconds at a time, and from about 1 % on these stops alone decide the p99.
@@ -38,6 +41,7 @@ export async function rate(rig: Rig): Promise<Report> {
   const saturated: number[] = [];
   const flushes: number[] = [];
   const bare: Delays[] = [];
+  const inRam: DelaysAt[] = [];
   const withheld = new Map<number, number[]>(PARTS.map((part) => [part, []]));
   const delays = new Map<number, Delays[]>(PARTS.map((part) => [part, []]));
   for (let turn = 1; turn <= turns; turn++) {
@@ -63,7 +67,13 @@ export async function rate(rig: Rig): Promise<Report> {
         }
       }),
     );
-    rig.tell(`turn ${turn} of ${turns}: bare grpc-js, at half of that`);
+    await onRamDisk((ram) =>
+      rig.broker({ 'data-dir': ram }, async ({ port }) => {
+        const tell = (what: string): void => rig.tell(`turn ${turn} of ${turns}: RAM disk, ${what}`);
+        inRam.push(await atHalf(rig, port, { warmMs, measureMs }, tell));
+      }),
+    );
+    rig.tell(`turn ${turn} of ${turns}: bare grpc-js, at half the rate on the device`);
     const tasksPerSecond = saturated.at(-1)! / 2;
     await rig.bare(async (peer) => {
       const delivery = deliveryFrame({ ...shape, tasks: shape.batch, requester: '' });
@@ -100,6 +110,9 @@ export async function rate(rig: Rig): Promise<Report> {
             '',
           ],
           ['bare grpc-js, 50 %', short(most / 2), ...row(bare), ''],
+          ...(inRam.length > 0
+            ? [['RAM disk, 50 %', short(median(inRam.map(({ rate }) => rate))), ...row(inRam), '']]
+            : []),
           ...PARTS.map((part) => [
             `${part * 100} %`,
             short(most * part),
@@ -120,6 +133,6 @@ export async function rate(rig: Rig): Promise<Report> {
         })),
       },
     ],
-    raw: { saturated, bare, delays: Object.fromEntries(delays) },
+    raw: { saturated, bare, inRam, delays: Object.fromEntries(delays) },
   };
 }
