@@ -239,7 +239,7 @@ function subjectOf(broker: Broker, status: BrokerStatus, metrics: Exposition): H
   return {
     health: () => status.health(),
     metrics,
-    capacity: () => status.capacity(),
+    capacity: async () => status.capacity(await status.tasks()),
     drain: status.drain,
     placement: {
       read: () => placementOf(broker),

@@ -1,9 +1,10 @@
 import type { Broker } from './broker/broker.ts';
 import type { Fill } from './log/log.ts';
 import type { NatsFigures } from './nats/figures.ts';
-import type { GaugeName, Readings } from './obs/exposition.ts';
+import type { GaugeName, GaugeSource, Readings } from './obs/exposition.ts';
 import { OTHER } from './obs/instruments.ts';
 import type { Clock } from './std/clock.ts';
+import type { Census } from './edge/census.ts';
 import { attached } from './edge/census.ts';
 import type { BrokerStatus } from './edge/status.ts';
 import type { Tenants } from './edge/tenants.ts';
@@ -27,12 +28,16 @@ export interface GaugeSources {
 const TOGETHER_MS = 100;
 
 /** The source of each gauge. */
-export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, () => Readings>> {
+export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeSource>> {
   const { broker, status, clock, connections, memoryHighWaterBytes, nats, certificateRemaining } = sources;
   const { tenants, mostNamespaces } = sources;
   const { log, cluster, sessions } = broker;
   const tasks = together(clock, () => status.tasks());
-  const attachments = together(clock, () => attached(broker.owners));
+  const ofTasks =
+    (what: keyof Census): GaugeSource =>
+    async () =>
+      (await tasks())[what];
+  const attachments = together(clock, () => attached(broker.owners, clock));
   const ofShards = (read: (shard: number) => number): number[] =>
     broker.owners.map(({ shard }) => read(shard));
   const replication = (): { available: boolean; behind: number; lag: number }[] =>
@@ -49,22 +54,25 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, () => 
     namespaceQueued: () => ofNamespaces('queued'),
     namespaceBytes: () => ofNamespaces('queuedBytes'),
     activeAgents: () => status.activeAgents,
-    activeTasks: () => tasks().active,
-    queuedTasks: () => tasks().queued,
-    queuedBytes: () => tasks().queuedBytes,
-    oldestTask: () => tasks().oldestSeconds,
-    unservedTasks: () => tasks().unserved,
-    unservedMailboxes: () => tasks().unservedMailboxes,
-    oldestUnserved: () => tasks().oldestUnservedSeconds,
+    activeTasks: ofTasks('active'),
+    queuedTasks: ofTasks('queued'),
+    queuedBytes: ofTasks('queuedBytes'),
+    oldestTask: ofTasks('oldestSeconds'),
+    unservedTasks: ofTasks('unserved'),
+    unservedMailboxes: ofTasks('unservedMailboxes'),
+    oldestUnserved: ofTasks('oldestUnservedSeconds'),
     oldestHeld: () => status.oldestHeld(),
-    deadLetters: () => tasks().deadLetters,
-    mailboxes: () => tasks().mailboxes,
-    workers: () => attachments().workers,
-    listeners: () => attachments().listeners,
-    credit: () => [
-      ['used', attachments().usedCredit],
-      ['free', attachments().freeCredit],
-    ],
+    deadLetters: ofTasks('deadLetters'),
+    mailboxes: ofTasks('mailboxes'),
+    workers: async () => (await attachments()).workers,
+    listeners: async () => (await attachments()).listeners,
+    credit: async () => {
+      const { usedCredit, freeCredit } = await attachments();
+      return [
+        ['used', usedCredit],
+        ['free', freeCredit],
+      ];
+    },
     sessions: () => sessions.size,
     connectedSessions: () => sessions.connected,
     connections,

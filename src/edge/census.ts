@@ -1,5 +1,6 @@
 import type { Owner } from '../broker/owner/owner.ts';
 import { Kind } from '../core/task-table.ts';
+import type { Clock } from '../std/clock.ts';
 
 /** What the mailboxes of a broker hold, and how much of it is not being worked on. */
 export interface Census {
@@ -22,11 +23,21 @@ export interface Census {
   deadLetters: number;
 }
 
+type Pace = Pick<Clock, 'now' | 'soon'>;
+
 /**
- * Counts what all mailboxes of these owners hold. The broker delivers nothing meanwhile, and is asked every few seconds.
- * So this and the other counts here look at columns of numbers, not at names, and allocate nothing for a mailbox.
+ * Yields each owner in a turn of the event loop of its own, because the broker delivers nothing while it counts, and is
+ * asked every few seconds. For the same reason, the counts look at no names, and allocate nothing for a mailbox.
  */
-export function census(owners: readonly Owner[], now: number): Census {
+async function* inTurns(owners: readonly Owner[], clock: Pace): AsyncGenerator<Owner> {
+  for (const owner of [...owners]) {
+    await new Promise<void>((resolve) => clock.soon(resolve));
+    yield owner;
+  }
+}
+
+/** Counts what all mailboxes of these owners hold. */
+export async function census(owners: readonly Owner[], clock: Pace): Promise<Census> {
   const sum: Census = {
     queued: 0,
     active: 0,
@@ -39,38 +50,40 @@ export function census(owners: readonly Owner[], now: number): Census {
     oldestUnservedSeconds: 0,
     deadLetters: 0,
   };
-  for (const { state, ready, subscriptions } of owners) {
-    const { mailboxes } = state;
-    sum.queuedBytes += state.bytes;
-    sum.mailboxes += mailboxes.size;
-    sum.deadLetters += state.deaths.size;
-    sum.queued -= state.deaths.size;
-    for (let id = 0; id < mailboxes.end; id++) {
-      sum.queued += mailboxes.queued[id]!;
-      sum.active += mailboxes.leased[id]!;
-      if (mailboxes.isKept(id)) sum.deadLetters -= mailboxes.queued[id]!;
-      const count = ready.count(id);
-      if (count === 0) continue;
-      const age = (now - ready.oldest(id)) / 1000;
-      sum.oldestSeconds = Math.max(sum.oldestSeconds, age);
-      if (subscriptions.idle(id)) sum.backlog += count;
-      if (mailboxes.isForReplies(id) || subscriptions.attachedTo(id)) continue;
-      sum.unserved += count;
-      sum.unservedMailboxes++;
-      sum.oldestUnservedSeconds = Math.max(sum.oldestUnservedSeconds, age);
-    }
-  }
+  for await (const owner of inTurns(owners, clock)) addMailboxes(sum, owner, clock.now());
   return sum;
 }
 
+function addMailboxes(sum: Census, { state, ready, subscriptions }: Owner, now: number): void {
+  const { mailboxes } = state;
+  sum.queuedBytes += state.bytes;
+  sum.mailboxes += mailboxes.size;
+  sum.deadLetters += state.deaths.size;
+  sum.queued -= state.deaths.size;
+  for (let id = 0; id < mailboxes.end; id++) {
+    sum.queued += mailboxes.queued[id]!;
+    sum.active += mailboxes.leased[id]!;
+    if (mailboxes.isKept(id)) sum.deadLetters -= mailboxes.queued[id]!;
+    const count = ready.count(id);
+    if (count === 0) continue;
+    const age = (now - ready.oldest(id)) / 1000;
+    sum.oldestSeconds = Math.max(sum.oldestSeconds, age);
+    if (subscriptions.idle(id)) sum.backlog += count;
+    if (mailboxes.isForReplies(id) || subscriptions.attachedTo(id)) continue;
+    sum.unserved += count;
+    sum.unservedMailboxes++;
+    sum.oldestUnservedSeconds = Math.max(sum.oldestUnservedSeconds, age);
+  }
+}
+
 /** The longest time that a worker has held a task, in seconds, for each label of the task types. */
-export function oldestHeld(
+export async function oldestHeld(
   owners: readonly Owner[],
-  now: number,
+  clock: Pace,
   labelOf: (type: string) => string,
-): ReadonlyMap<string, number> {
+): Promise<ReadonlyMap<string, number>> {
   const oldest = new Map<string, number>();
-  for (const { state, holders } of owners) {
+  for await (const { state, holders } of inTurns(owners, clock)) {
     const { tasks, types } = state;
     const since = new Map<number, number>();
     holders.forEach((slot) => {
@@ -80,7 +93,7 @@ export function oldestHeld(
     });
     for (const [type, at] of since) {
       const label = labelOf(types.text(type));
-      oldest.set(label, Math.max((now - at) / 1000, oldest.get(label) ?? 0));
+      oldest.set(label, Math.max((clock.now() - at) / 1000, oldest.get(label) ?? 0));
     }
   }
   return oldest;
@@ -96,9 +109,9 @@ export interface Attached {
 }
 
 /** Counts the attachments to all mailboxes of these owners. */
-export function attached(owners: readonly Owner[]): Attached {
+export async function attached(owners: readonly Owner[], clock: Pace): Promise<Attached> {
   const sum: Attached = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
-  for (const { subscriptions } of owners) {
+  for await (const { subscriptions } of inTurns(owners, clock)) {
     subscriptions.forEach(({ listener, inFlight, free }) => {
       if (listener) sum.listeners++;
       else {

@@ -6,6 +6,7 @@ import type { BrokersQuestion } from '../broker/questions/router.ts';
 import { DEFAULT_NAMESPACE } from '../core/namespace.ts';
 import type { RecentLatencies } from '../obs/recent.ts';
 import type { Clock } from '../std/clock.ts';
+import { toHubError } from '../std/errors.ts';
 import type { Latency, StatsRequest, StatsResponse } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, LatencySchema, StatsResponseSchema } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { polled } from './calls.ts';
@@ -55,13 +56,17 @@ export class Stats {
     this.options = options;
     this.question = options.broker.router.toBrokers(
       scopedQuestionOf(Admin.method.stats),
-      ({ namespace }, done) => done(undefined, this.here(namespace)),
+      ({ namespace }, done) =>
+        void this.here(namespace).then(
+          (response) => done(undefined, response),
+          (error: unknown) => done(toHubError(error), undefined),
+        ),
     );
   }
 
   /** The figures of this broker or, if asked for, of all. */
   async of(question: Scoped<StatsRequest>): Promise<StatsResponse> {
-    const here = this.here(question.namespace);
+    const here = await this.here(question.namespace);
     if (!question.request.cluster) return here;
     const answers = await polled(this.question, question);
     return mergedStats(
@@ -74,7 +79,7 @@ export class Stats {
    * The figures for the members of a namespace. In the default namespace they cover the whole broker, in others only
    * the namespace itself.
    */
-  private here(namespace: string): StatsResponse {
+  private async here(namespace: string): Promise<StatsResponse> {
     if (namespace === DEFAULT_NAMESPACE) return this.ofBroker();
     const { broker, tenants, status, clock } = this.options;
     const { accepted, perSecond, sessions, agents, queued, running } = tenants.figuresOf(namespace);
@@ -94,10 +99,10 @@ export class Stats {
     });
   }
 
-  private ofBroker(): StatsResponse {
+  private async ofBroker(): Promise<StatsResponse> {
     const { broker, status, latencies, clock } = this.options;
     const { metrics } = broker;
-    const tasks = status.tasks();
+    const tasks = await status.tasks();
     const capacity = status.capacity(tasks);
     const shards = this.options.shards.here();
     const types = [...metrics.taskTypes.entries()].map(([, figures]) => figures);

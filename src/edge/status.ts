@@ -56,14 +56,14 @@ export class BrokerStatus {
   }
 
   /** Counts what the mailboxes hold now. */
-  tasks(): Census {
-    return census(this.options.broker.owners, this.options.clock.now());
+  tasks(): Promise<Census> {
+    return census(this.options.broker.owners, this.options.clock);
   }
 
   /** The longest time that a worker has held a task, in seconds, for each task type. */
-  oldestHeld(): ReadonlyMap<string, number> {
+  oldestHeld(): Promise<ReadonlyMap<string, number>> {
     const { broker, clock } = this.options;
-    return oldestHeld(broker.owners, clock.now(), (type) => broker.metrics.taskTypes.label(type));
+    return oldestHeld(broker.owners, clock, (type) => broker.metrics.taskTypes.label(type));
   }
 
   /** The number of tasks and results that arrive in that shard per second. */
@@ -77,8 +77,8 @@ export class BrokerStatus {
     return rate.perSecond();
   }
 
-  /** The document at `/capacity`. Pass the {@link tasks} if they are already counted. */
-  capacity(tasks = this.tasks()): Capacity {
+  /** The document at `/capacity`, with the count of {@link tasks}. */
+  capacity(tasks: Census): Capacity {
     const { broker, clock, connections, version, full } = this.options;
     const natsUser = this.options.natsUser();
     const rates = broker.metrics.rates();

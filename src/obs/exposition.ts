@@ -58,6 +58,9 @@ export type GaugeName =
 /** One value, or one per value of the metric's label. */
 export type Readings = number | Iterable<readonly [label: string, value: number]>;
 
+/** Where a gauge gets its values. */
+export type GaugeSource = () => Readings | Promise<Readings>;
+
 type Labels = Readonly<Record<string, string | number>>;
 
 /** A sample, as prom-client expects it. */
@@ -127,14 +130,14 @@ export class Exposition {
   }
 
   /** Adds gauges. Each may be added once. */
-  watch(sources: Readonly<Partial<Record<GaugeName, () => Readings>>>): void {
+  watch(sources: Readonly<Partial<Record<GaugeName, GaugeSource>>>): void {
     for (const [name, read] of Object.entries(sources)) this.#watch(name as GaugeName, read);
   }
 
-  #watch(row: GaugeName, read: () => Readings): void {
+  #watch(row: GaugeName, read: GaugeSource): void {
     const [label = ''] = METRICS[row].labels;
-    this.#show(row, () => {
-      const seen = read();
+    this.#show(row, async () => {
+      const seen = await read();
       if (typeof seen === 'number') return [single(seen)];
       return Array.from(seen, ([value, reading]) => single(reading, { [label]: value }));
     });
@@ -225,9 +228,9 @@ export class Exposition {
    * Registers a metric. The registry only needs a name and `get()`, although its types ask for one of its own
    * classes.
    */
-  #show(row: MetricName, read: () => readonly Sample[]): void {
+  #show(row: MetricName, read: () => readonly Sample[] | Promise<readonly Sample[]>): void {
     const { name, type, help } = METRICS[row];
-    const get = () => Promise.resolve({ name, help, type, aggregator: 'sum', values: read() });
+    const get = async () => ({ name, help, type, aggregator: 'sum', values: await read() });
     this.#registry.registerMetric({ name, get } as unknown as Metric);
   }
 }

@@ -303,7 +303,7 @@ describe('what nobody asks for', () => {
     expect(shard.discarded).toEqual({ 'retention.resultMs': 1 });
   });
 
-  test('is kept for its time: the result of a task that asked for that, whose id stays used', () => {
+  test('is kept for its time: the result of a task that asked for that, whose id stays used', async () => {
     const shard = new Shard(EAGER);
     const kept = (): number => shard.orders('dead:reply:planner').length;
     shard.publish({ id: 'a', requester: 'asker', keepResult: true });
@@ -311,11 +311,13 @@ describe('what nobody asks for', () => {
     for (const done of shard.forwarding) done();
     // Whoever waits for room in the log must not wait for this to go, and nobody needs to look at it.
     expect(shard.owner.state.resultBytes).toBe(0);
-    expect(census([shard.owner], shard.clock.now())).toMatchObject({
-      queued: 0,
-      deadLetters: 0,
-      unserved: 0,
-    });
+    expect(await census([shard.owner], { now: () => shard.clock.now(), soon: queueMicrotask })).toMatchObject(
+      {
+        queued: 0,
+        deadLetters: 0,
+        unserved: 0,
+      },
+    );
     shard.turns(10);
     shard.restart();
     shard.clock.advance(RETENTION.resultMs - 15_000);
