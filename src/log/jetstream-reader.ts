@@ -3,6 +3,7 @@ import { createInbox } from 'nats';
 import type { Clock, Timer } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import { API, apiCode, natsFault } from '../nats/faults.ts';
+import { hedged } from '../nats/hedged.ts';
 import { answerControl, pushConsumer, pushedOf, SILENCE_MS } from '../nats/push-consumer.ts';
 import type { Allowance } from './allowance.ts';
 import type { LogReader, Reading, Subject } from './log.ts';
@@ -134,9 +135,11 @@ export class StreamReader implements Reading {
     const { following, replaying, replays, stream, clock } = this.options;
     const attempt = ++this.attempt;
     const stale = (): boolean => attempt !== this.attempt;
+    const info = () => hedged(clock, () => following.jsm.streams.info(stream));
     try {
+      await this.reachClusterLeader();
       if (!this.caughtUp) {
-        const { state } = await following.jsm.streams.info(stream);
+        const { state } = await info();
         // The server starts with a small window and doubles it, so at most half of a stream is ever in flight.
         const giveBack = await replays.take(Math.min(state.bytes / 2, WINDOW_BYTES));
         if (stale()) return giveBack();
@@ -145,8 +148,9 @@ export class StreamReader implements Reading {
       // Taken before the stream is asked, because other readers go on reading in the meantime.
       const { last } = this.options.given;
       // Looked for before the stream is asked where it begins, because others may truncate it in the meantime.
-      const missing = last && !(await isStored(following.jsm, stream, last)) ? last : undefined;
-      const { state } = await following.jsm.streams.info(stream);
+      const missing =
+        last && !(await hedged(clock, () => isStored(following.jsm, stream, last))) ? last : undefined;
+      const { state } = await info();
       if (stale()) return;
       if (missing && missing.sequence >= state.first_seq) return this.fail(this.lost(missing, state));
       if (this.last && state.first_seq > this.last.sequence + 1)
@@ -174,6 +178,17 @@ export class StreamReader implements Reading {
     } catch (error) {
       if (!stale()) this.failed(error);
     }
+  }
+
+  /**
+   * Resolves when the servers have the leader that makes consumers. The request for one can't be {@link hedged}, but that
+   * for the account goes to the same leader. A user who may not ask it takes the chance.
+   */
+  private async reachClusterLeader(): Promise<void> {
+    const { following, clock } = this.options;
+    await hedged(clock, () => following.jsm.getAccountInfo()).catch((error: unknown) => {
+      if (natsFault(error, 'asking for the account').code !== 'permission') throw error;
+    });
   }
 
   /** Ends the reading if a retry is pointless, otherwise tries again later. */

@@ -1,4 +1,5 @@
 import type { Pool } from '../core/pools.ts';
+import type { BackoffOptions } from '../std/backoff.ts';
 import type { HubError } from '../std/errors.ts';
 
 /** The levels of durability, weakest first. They say what an acknowledged record survives. */
@@ -143,3 +144,6 @@ export interface Log {
   /** Finishes pending appends, then releases the store. Further appends fail with `unavailable`. */
   close(): Promise<void>;
 }
+
+/** How an append is repeated while the log does not take it. Clients wait up to `maxMs` longer than the log is away. */
+export const APPEND_RETRY: BackoffOptions = { initialMs: 20, maxMs: 250 };

@@ -4,6 +4,7 @@ import { Allowance } from '../../../src/log/allowance.ts';
 import type { StreamReaderOptions } from '../../../src/log/jetstream-reader.ts';
 import { StreamReader } from '../../../src/log/jetstream-reader.ts';
 import { API } from '../../../src/nats/faults.ts';
+import { HEDGE_MS } from '../../../src/nats/hedged.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
 /** A stream that gives what a test says, when it does. */
@@ -15,6 +16,8 @@ class Stream {
   readonly given: (number | string)[] = [];
   /** NATS does not answer. */
   away = false;
+  /** Whose leader the servers are electing. They drop its requests meanwhile. */
+  electing: 'stream' | 'cluster' | undefined;
   readonly clock = new VirtualClock();
   /** Other records stand where some were that it has given. */
   lost = false;
@@ -33,13 +36,18 @@ class Stream {
         return { unsubscribe: () => (this.give = undefined) };
       },
     };
+    const dropped = new Promise<never>(() => {});
     const jsm = {
+      getAccountInfo: () => (this.electing === 'cluster' ? dropped : Promise.resolve({})),
       streams: {
         info: () =>
-          this.away
-            ? Promise.reject(new Error('no answer'))
-            : Promise.resolve({ state: { first_seq: this.first, last_seq: this.last, bytes: 1 } }),
+          this.electing === 'stream'
+            ? dropped
+            : this.away
+              ? Promise.reject(new Error('no answer'))
+              : Promise.resolve({ state: { first_seq: this.first, last_seq: this.last, bytes: 1 } }),
         getMessage: (_stream: string, { seq }: { seq: number }) => {
+          if (this.electing === 'stream') return dropped;
           this.onLook();
           return seq < this.first
             ? Promise.reject(Object.assign(new Error('none'), { api_error: { err_code: API.noMessage } }))
@@ -48,6 +56,7 @@ class Stream {
       },
       consumers: {
         add: (_stream: string, { opt_start_seq: start }: { opt_start_seq: number }) => {
+          if (this.electing === 'cluster') return dropped;
           this.given.push(`from ${start}`);
           return Promise.resolve({ name: 'c' });
         },
@@ -89,8 +98,8 @@ class Stream {
     await this.settle();
   }
 
-  private async settle(): Promise<void> {
-    for (let turn = 0; turn < 20; turn++) await Promise.resolve();
+  async settle(): Promise<void> {
+    await new Promise(setImmediate);
   }
 }
 
@@ -175,6 +184,7 @@ test('a reader whose NATS comes back while it waits to try again has one consume
   stream.away = false;
   await stream.renew();
   stream.clock.advance(1000);
+  await stream.settle();
   await stream.record(1);
   expect(stream.given).toEqual(['from 1', 1, 'caught up', 'from 2']);
 });
@@ -184,7 +194,7 @@ test('a reader that hears nothing asks anew, also if the clock was set back', as
   await stream.read(1);
   stream.reader.check(stream.clock.now() + 1000);
   stream.reader.check(stream.clock.now() - 3_600_000);
-  for (let turn = 0; turn < 20; turn++) await Promise.resolve();
+  await stream.settle();
   expect(stream.given).toEqual(['caught up', 'from 1', 'from 1']);
 });
 
@@ -198,3 +208,22 @@ test('a reader has caught up where the stream ends, though that has lost its tai
   await stream.renew();
   expect(stream.given).toEqual(['from 1', 1, 2, 'caught up', 'from 3']);
 });
+
+test.each(['stream', 'cluster'] as const)(
+  'a reader goes on right after the leader of the %s is elected, which has dropped its requests',
+  async (electing) => {
+    const stream = new Stream();
+    stream.last = 2;
+    await stream.read(1);
+    await stream.record(1);
+    stream.electing = electing;
+    await stream.renew();
+    stream.clock.advance(3000);
+    await stream.settle();
+    expect(stream.given).toEqual(['from 1', 1]);
+    stream.electing = undefined;
+    stream.clock.advance(HEDGE_MS);
+    await stream.settle();
+    expect(stream.given).toEqual(['from 1', 1, 'from 2']);
+  },
+);
