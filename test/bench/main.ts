@@ -11,6 +11,7 @@ import { cluster } from './measure/cluster.ts';
 import { compare } from './measure/compare.ts';
 import { crowd } from './measure/crowd.ts';
 import { durable } from './measure/durable.ts';
+import { elections } from './measure/elections.ts';
 import { eventbus } from './measure/eventbus.ts';
 import { fleet } from './measure/fleet.ts';
 import { growth } from './measure/growth.ts';
@@ -43,6 +44,7 @@ const MEASUREMENTS: Readonly<
   durable: { title: 'Times with a log in NATS', run: durable },
   workers: { title: 'Several workers in a pod', run: workers },
   moves: { title: 'Shards that change their owner', run: moves },
+  elections: { title: 'A NATS server that dies', run: elections },
   compare: { title: 'AgentHub beside JetStream, RabbitMQ and BullMQ', run: compare },
 };
 

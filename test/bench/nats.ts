@@ -1,15 +1,35 @@
+import type { NatsServerOptions } from '../support/nats-server.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';
 
-/** Runs `use` with a new NATS server. `monitor` is the URL of its counters. `folder`: where it stores. */
+/** Runs `use` with a new NATS server. `monitor` is the URL of its counters. */
 export async function withNats<T>(
   use: (nats: NatsServer, monitor: string) => Promise<T>,
-  folder?: string,
+  options: Pick<NatsServerOptions, 'folder' | 'sync'> = {},
 ): Promise<T> {
   const port = await freePort();
-  const nats = await NatsServer.start({ folder, more: `http: "127.0.0.1:${port}"` });
+  const nats = await NatsServer.start({ ...options, more: `http: "127.0.0.1:${port}"` });
   try {
     return await use(nats, `http://127.0.0.1:${port}/varz`);
   } finally {
     await nats.remove();
   }
+}
+
+/** Runs `use` with a new cluster of three NATS servers. */
+export async function withThreeNats<T>(use: (servers: readonly NatsServer[]) => Promise<T>): Promise<T> {
+  const servers = await NatsServer.cluster(3, { maxStore: 2 ** 32 });
+  try {
+    return await use(servers);
+  } finally {
+    await Promise.all(servers.map((server) => server.remove()));
+  }
+}
+
+/** The flags of a broker that keeps a replica on each of these servers. */
+export function onReplicas(servers: readonly NatsServer[]): Readonly<Record<string, string>> {
+  return {
+    'data-log': 'jetstream',
+    'nats-servers': servers.map(({ url }) => url).join(','),
+    'nats-replicas': `${servers.length}`,
+  };
 }

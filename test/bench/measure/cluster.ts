@@ -2,7 +2,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { NatsServer } from '../../support/nats-server.ts';
 import { median, short } from '../figures.ts';
 import type { Done } from '../load/meter.ts';
-import { withNats } from '../nats.ts';
+import { agents, usual } from '../load/shapes.ts';
+import { onReplicas, withNats, withThreeNats } from '../nats.ts';
 import { cpuOf } from '../processes.ts';
 import type { Report } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
@@ -61,6 +62,7 @@ processors of this machine, so the CPU time of a task says more than the rate.
   it costs more in a cluster than there is what clustering costs.
 - **work queue**: no broker, but a work queue of JetStream with one message per task, published with its acknowledgement and
   acknowledged one by one (\`nats\` for Node): what one would use instead.
+- **replicated**, **synced**: one broker, on three servers with a replica each, and on one server with \`sync_interval: always\`.
 `;
 
 /** Measures what a cluster costs, compared with one broker, and with NATS alone. */
@@ -75,11 +77,17 @@ export async function cluster(rig: Rig): Promise<Report> {
     [APART]: () => brokers(rig, span, 8, 'each, apart'),
   };
   const runs = new Map<string, Run[]>();
+  const safer = { replicated: [] as number[], synced: [] as number[] };
   for (let turn = 1; turn <= turns; turn++) {
     for (const [name, run] of Object.entries(contenders)) {
       if (!name.includes(rig.match)) continue;
       rig.tell(`turn ${turn} of ${turns}: ${name}`);
       runs.set(name, [...(runs.get(name) ?? []), await run()]);
+    }
+    for (const level of ['replicated', 'synced'] as const) {
+      if (!level.includes(rig.match)) continue;
+      rig.tell(`turn ${turn} of ${turns}: ${level}`);
+      safer[level].push(await rateAt(rig, span, level));
     }
   }
   const of = (name: string, figure: Exclude<keyof Run, 'rest'>): number =>
@@ -100,6 +108,12 @@ export async function cluster(rig: Rig): Promise<Report> {
         reached: of(one, 'perSecond') >= 250_000 && speed >= 10,
       },
       {
+        measure: 'the same with NATS synced to disk; and with three replicas',
+        reach: '≥ 50,000 tasks/s; reported',
+        got: `${short(median(safer.synced))} tasks/s; ${short(median(safer.replicated))} tasks/s`,
+        reached: median(safer.synced) >= 50_000,
+      },
+      {
         measure: 'CPU of a task through three brokers, requester and worker not at its owner',
         reach: '≤ 1.6 × one broker',
         got: `${cost.toFixed(2)} ×`,
@@ -108,7 +122,7 @@ export async function cluster(rig: Rig): Promise<Report> {
       {
         measure: 'CPU of a task in a cluster of 8 brokers, beside 8 brokers that know nothing of each other',
         reach: '≤ 1.15 ×',
-        got: `${growth.toFixed(2)} × (these: ${crowding.toFixed(2)} × one broker, which has the machine to itself)`,
+        got: `${growth.toFixed(2)} × (${(growth * crowding).toFixed(2)} × one broker, which has the machine to itself)`,
         reached: growth <= 1.15,
       },
       {
@@ -171,6 +185,7 @@ export async function cluster(rig: Rig): Promise<Report> {
     ],
     raw: {
       ...Object.fromEntries(runs),
+      ...safer,
       spread: SPREAD.map((count) => ({
         brokers: count,
         brokersUs: of(spreadName(count), 'brokersUs'),
@@ -246,6 +261,18 @@ async function brokers(
       return { ...run, ...(rest === undefined ? {} : { rest }) };
     });
   });
+}
+
+/** The tasks per second of one broker whose log is as durable as that. */
+function rateAt(rig: Rig, span: Span, level: 'replicated' | 'synced'): Promise<number> {
+  const measure = (flags: Readonly<Record<string, string>>): Promise<number> =>
+    rig.broker(flags, async ({ port }) => {
+      const load = { ...usual(agents(MAILBOXES)), ...span, port, outstanding: OUTSTANDING };
+      const { tasks, ms } = await rig.load((child) => child.ask('nativeLoad', load));
+      return (tasks / ms) * 1000;
+    });
+  if (level === 'replicated') return withThreeNats((servers) => measure(onReplicas(servers)));
+  return withNats((nats) => measure({ ...onReplicas([nats]), 'nats-sync': 'always' }), { sync: 'always' });
 }
 
 /** Measures what idle brokers cost. */

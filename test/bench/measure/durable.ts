@@ -57,7 +57,7 @@ export async function durable(rig: Rig): Promise<Report> {
     const measure = async ({ port }: RunningBroker): Promise<void> => {
       inRam.push(await atHalf(rig, port, span, (what) => tell(`RAM disk, ${what}`)));
     };
-    await onRamDisk((folder) => withNats((nats) => broker(rig, nats, measure), folder));
+    await onRamDisk((folder) => withNats((nats) => broker(rig, nats, measure), { folder }));
   }
   const ping = (q: number): number => median(pings.map((turn) => quantile(turn, q)));
   const half = (key: keyof DelaysAt, turns = halves): number => median(turns.map((turn) => turn[key]));

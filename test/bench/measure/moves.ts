@@ -1,14 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Hub } from '../../../src/client/index.ts';
-import { Admin, Broker, connect } from '../../../src/client/index.ts';
+import { Admin, Broker } from '../../../src/client/index.ts';
 import { NatsServer } from '../../support/nats-server.ts';
 import { quantile, short } from '../figures.ts';
+import { EVERY_MS, MAILBOX, Trickle } from '../load/trickle.ts';
 import type { Report } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
-
-/** The time between two tasks, in milliseconds, which is also the resolution of the measurement. */
-const EVERY_MS = 2;
-const MAILBOX = 'worker';
 
 const TEXT = `
 Three brokers on one NATS server. A requester publishes a task every ${EVERY_MS} ms to one mailbox; requester and worker are
@@ -68,11 +64,8 @@ async function measured(
   times: number,
 ): Promise<{ planned: number[]; unplanned: number[] }> {
   const [one, two, three] = brokers as [RunningBroker, RunningBroker, RunningBroker];
-  const address = `127.0.0.1:${three.port}`;
-  const [asker, worker] = await Promise.all([connect({ address, agent: 'asker' }), connect({ address })]);
-  const stream = new Stream(asker);
-  await worker.work(MAILBOX, ({ id }) => stream.completed(id), { concurrency: 256 });
-  stream.start();
+  const stream = await Trickle.start(three.port);
+  const asker = stream.hub;
   const planned: number[] = [];
   const { shard } = await asker.call(Broker.method.locate, { mailbox: MAILBOX });
   for (let move = 0; move < times; move++) {
@@ -91,59 +84,5 @@ async function measured(
   await sleep(6000);
   const unplanned = [stream.longest];
   await stream.finish();
-  await Promise.all([asker.close({ graceMs: 0 }), worker.close({ graceMs: 0 })]);
   return { planned, unplanned };
-}
-
-/** A steady stream of tasks, and the longest time between two completions. */
-class Stream {
-  longest = 0;
-  private readonly hub: Hub;
-  private readonly open = new Set<string>();
-  private readonly twice: string[] = [];
-  private last = performance.now();
-  private sent = 0;
-  private running = true;
-  private publishing: Promise<void> = Promise.resolve();
-
-  constructor(hub: Hub) {
-    this.hub = hub;
-  }
-
-  start(): void {
-    this.publishing = this.publish();
-  }
-
-  completed(id: string): void {
-    // The SDK would take an error here for one of the task.
-    if (!this.open.delete(id)) this.twice.push(id);
-    const now = performance.now();
-    this.longest = Math.max(this.longest, now - this.last);
-    this.last = now;
-  }
-
-  /** Starts to measure pauses anew. */
-  forget(): void {
-    this.longest = 0;
-    this.last = performance.now();
-  }
-
-  /** Stops publishing, and resolves when all tasks are done. @throws Error if some were done twice. */
-  async finish(): Promise<void> {
-    this.running = false;
-    await this.publishing;
-    while (this.open.size > 0) await sleep(10);
-    if (this.twice.length > 0) throw new Error(`these tasks were done twice: ${this.twice.join(', ')}`);
-  }
-
-  private async publish(): Promise<void> {
-    const published: Promise<unknown>[] = [];
-    while (this.running) {
-      const id = `${this.sent++}`;
-      this.open.add(id);
-      published.push(this.hub.publish({ to: MAILBOX, id }));
-      await sleep(EVERY_MS);
-    }
-    await Promise.all(published);
-  }
 }

@@ -45,7 +45,7 @@ describe('a mailbox', () => {
     ['reply:planner', true, false],
     ['reply:planner#7', true, false],
     [keptMailbox('planner'), false, true],
-    ['dead:reply:planner', false, false],
+    ['dead:planner', false, false],
     ['planner', false, false],
   ])('%s: for replies %s, of kept results %s', (name, isForReplies, isKept) => {
     const mailboxes = new Mailboxes();

@@ -1,0 +1,70 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Hub } from '../../../src/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
+
+/** The time between two tasks, in milliseconds, which is also the resolution of the measurement. */
+export const EVERY_MS = 2;
+/** Where the tasks go. */
+export const MAILBOX = 'worker';
+
+/** A steady stream of tasks, and the longest time between two completions. */
+export class Trickle {
+  longest = 0;
+  readonly hub: Hub;
+  private readonly worker: Hub;
+  private readonly open = new Set<string>();
+  private readonly twice: string[] = [];
+  private last = performance.now();
+  private sent = 0;
+  private running = true;
+  private publishing: Promise<void> = Promise.resolve();
+
+  /** Connects a requester and a worker to the broker at that port, and begins. */
+  static async start(port: number): Promise<Trickle> {
+    const address = `127.0.0.1:${port}`;
+    const [asker, worker] = await Promise.all([connect({ address, agent: 'asker' }), connect({ address })]);
+    const trickle = new Trickle(asker, worker);
+    await worker.work(MAILBOX, ({ id }) => trickle.completed(id), { concurrency: 256 });
+    trickle.publishing = trickle.publish();
+    return trickle;
+  }
+
+  private constructor(hub: Hub, worker: Hub) {
+    this.hub = hub;
+    this.worker = worker;
+  }
+
+  private completed(id: string): void {
+    // The SDK would take an error here for one of the task.
+    if (!this.open.delete(id)) this.twice.push(id);
+    const now = performance.now();
+    this.longest = Math.max(this.longest, now - this.last);
+    this.last = now;
+  }
+
+  /** Starts to measure pauses anew. */
+  forget(): void {
+    this.longest = 0;
+    this.last = performance.now();
+  }
+
+  /** Stops publishing, and disconnects when all tasks are done. @throws Error if some were done twice. */
+  async finish(): Promise<void> {
+    this.running = false;
+    await this.publishing;
+    while (this.open.size > 0) await sleep(10);
+    await Promise.all([this.hub.close({ graceMs: 0 }), this.worker.close({ graceMs: 0 })]);
+    if (this.twice.length > 0) throw new Error(`these tasks were done twice: ${this.twice.join(', ')}`);
+  }
+
+  private async publish(): Promise<void> {
+    const published: Promise<unknown>[] = [];
+    while (this.running) {
+      const id = `${this.sent++}`;
+      this.open.add(id);
+      published.push(this.hub.publish({ to: MAILBOX, id }));
+      await sleep(EVERY_MS);
+    }
+    await Promise.all(published);
+  }
+}
