@@ -7,7 +7,7 @@ import { DEFAULT_NAMESPACE, isIn } from '../core/namespace.ts';
 import { Flag, Kind } from '../core/task-table.ts';
 import { checkRepeat } from '../core/timetable.ts';
 import type { Log } from '../log/log.ts';
-import { APPEND_RETRY } from '../log/log.ts';
+import { backoffFor } from '../log/log.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock, Random } from '../std/clock.ts';
@@ -460,7 +460,7 @@ export class Ingress {
         const undecided = error?.code === 'unavailable';
         // The clock may have been set back.
         if (undecided && Math.abs(clock.now() - since) < GIVE_UP_MS) {
-          const wait = backoff(attempt + 1, APPEND_RETRY, random.float());
+          const wait = backoff(attempt + 1, backoffFor(error), random.float());
           clock.after(wait, () => this.append(shard, pending, sealed, id, since, attempt + 1));
           return;
         }

@@ -42,10 +42,14 @@ export class AccountStore {
     this.stored += bytes * this.replicas;
   }
 
+  /** Whether the user is not allowed to ask for the account. */
+  get isForbidden(): boolean {
+    return this.askedAt === Infinity;
+  }
+
   /** Asks NATS, if it is time to. For a user who is not allowed to ask, there is no known limit. */
   async refresh(now: number): Promise<void> {
-    if (this.askedAt === Infinity || (this.limit === Infinity && Math.abs(now - this.askedAt) < UNLIMITED_MS))
-      return;
+    if (this.isForbidden || (this.limit === Infinity && Math.abs(now - this.askedAt) < UNLIMITED_MS)) return;
     this.askedAt = now;
     const { appended } = this;
     try {

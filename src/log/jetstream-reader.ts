@@ -33,6 +33,8 @@ export interface StreamReaderOptions {
   readonly replaying: Link;
   /** Limits the bytes in flight on the replaying connection. */
   readonly replays: Allowance;
+  /** Says whether NATS has refused to tell this user about the account. */
+  readonly account: { readonly isForbidden: boolean };
   readonly clock: Clock;
   readonly stream: string;
   /** The subject of the owner's records. */
@@ -135,22 +137,20 @@ export class StreamReader implements Reading {
     const { following, replaying, replays, stream, clock } = this.options;
     const attempt = ++this.attempt;
     const stale = (): boolean => attempt !== this.attempt;
-    const info = () => hedged(clock, () => following.jsm.streams.info(stream));
     try {
-      await this.reachClusterLeader();
+      const [{ bytes }] = await Promise.all([this.reachStream(), this.reachCluster()]);
+      if (stale()) return;
       if (!this.caughtUp) {
-        const { state } = await info();
         // The server starts with a small window and doubles it, so at most half of a stream is ever in flight.
-        const giveBack = await replays.take(Math.min(state.bytes / 2, WINDOW_BYTES));
+        const giveBack = await replays.take(Math.min(bytes / 2, WINDOW_BYTES));
         if (stale()) return giveBack();
         this.giveBack = giveBack;
       }
       // Taken before the stream is asked, because other readers go on reading in the meantime.
       const { last } = this.options.given;
       // Looked for before the stream is asked where it begins, because others may truncate it in the meantime.
-      const missing =
-        last && !(await hedged(clock, () => isStored(following.jsm, stream, last))) ? last : undefined;
-      const { state } = await info();
+      const missing = last && !(await isStored(following.jsm, stream, last)) ? last : undefined;
+      const { state } = await following.jsm.streams.info(stream);
       if (stale()) return;
       if (missing && missing.sequence >= state.first_seq) return this.fail(this.lost(missing, state));
       if (this.last && state.first_seq > this.last.sequence + 1)
@@ -180,12 +180,19 @@ export class StreamReader implements Reading {
     }
   }
 
+  /** Resolves when the stream has a leader. Only this is {@link hedged}: other answers hold a whole record. */
+  private async reachStream(): Promise<StreamState> {
+    const { following, stream, clock } = this.options;
+    return (await hedged(clock, () => following.jsm.streams.info(stream))).state;
+  }
+
   /**
    * Resolves when the servers have the leader that makes consumers. The request for one can't be {@link hedged}, but that
    * for the account goes to the same leader. A user who may not ask it takes the chance.
    */
-  private async reachClusterLeader(): Promise<void> {
-    const { following, clock } = this.options;
+  private async reachCluster(): Promise<void> {
+    const { following, clock, account } = this.options;
+    if (account.isForbidden) return;
     await hedged(clock, () => following.jsm.getAccountInfo()).catch((error: unknown) => {
       if (natsFault(error, 'asking for the account').code !== 'permission') throw error;
     });

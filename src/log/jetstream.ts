@@ -219,6 +219,7 @@ export class JetStreamLog implements Log {
       following,
       replaying,
       replays,
+      account: this.account,
       clock: this.clock,
       stream: stream.name,
       ownerSubject: stream.subjects.owner,

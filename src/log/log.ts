@@ -145,5 +145,10 @@ export interface Log {
   close(): Promise<void>;
 }
 
-/** How an append is repeated while the log does not take it. Clients wait up to `maxMs` longer than the log is away. */
-export const APPEND_RETRY: BackoffOptions = { initialMs: 20, maxMs: 250 };
+/**
+ * How an append is repeated after that error. If the log is away, clients wait up to `maxMs` longer than it is, so that
+ * is short. One that is full, or forbids the append, needs somebody to act.
+ */
+export function backoffFor({ code }: HubError): BackoffOptions {
+  return { initialMs: 20, maxMs: code === 'unavailable' ? 250 : 1000 };
+}

@@ -1,6 +1,6 @@
 import type { Epoch } from '../../core/shard-state.ts';
 import type { Log } from '../../log/log.ts';
-import { APPEND_RETRY } from '../../log/log.ts';
+import { backoffFor } from '../../log/log.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
@@ -8,8 +8,8 @@ import { type HubError, retryable } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { OwnerRecordWriter } from '../../wire/owner-record.ts';
 
-/** One in this many attempts is logged, which is about once a minute. */
-const REPORT_TRIES = 300;
+/** One in this many attempts is logged, which is at most every ten seconds. */
+const REPORT_TRIES = 60;
 
 /** Options of {@link FencedAppends}. */
 export interface FencedAppendsOptions {
@@ -96,7 +96,7 @@ export class FencedAppends {
       if (error && mayPass(error)) {
         if (attempt % REPORT_TRIES === 1)
           logger.warn({ attempt, error: error.message }, 'decisions wait: the log does not take them');
-        const wait = backoff(attempt, APPEND_RETRY, random.float());
+        const wait = backoff(attempt, backoffFor(error), random.float());
         clock.after(wait, () => {
           if (!this.closed) this.send(bytes, expectedOwner, taken, attempt + 1);
         });

@@ -68,6 +68,7 @@ class Stream {
       following: link,
       replaying: link,
       replays: new Allowance(1),
+      account: { isForbidden: false },
       clock: this.clock,
       stream: 's',
       ownerSubject: 'o',
