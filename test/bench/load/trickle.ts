@@ -7,12 +7,18 @@ export const EVERY_MS = 2;
 /** Where the tasks go. */
 export const MAILBOX = 'worker';
 
-/** A steady stream of tasks, and the longest time between two completions. */
+/** How long the last tasks may take, in milliseconds. */
+const PATIENCE_MS = 30_000;
+
+/** A steady stream of tasks. */
 export class Trickle {
+  /** The longest time between two completions, and from a publish to its completion, in milliseconds. */
   longest = 0;
+  slowest = 0;
   readonly hub: Hub;
   private readonly worker: Hub;
-  private readonly open = new Set<string>();
+  /** When the tasks that are not completed were published. */
+  private readonly open = new Map<string, number>();
   private readonly twice: string[] = [];
   private last = performance.now();
   private sent = 0;
@@ -36,24 +42,27 @@ export class Trickle {
 
   private completed(id: string): void {
     // The SDK would take an error here for one of the task.
-    if (!this.open.delete(id)) this.twice.push(id);
+    if (!this.open.has(id)) this.twice.push(id);
     const now = performance.now();
+    this.slowest = Math.max(this.slowest, now - (this.open.get(id) ?? now));
+    this.open.delete(id);
     this.longest = Math.max(this.longest, now - this.last);
     this.last = now;
   }
 
   /** Starts to measure pauses anew. */
   forget(): void {
-    this.longest = 0;
+    this.longest = this.slowest = 0;
     this.last = performance.now();
   }
 
-  /** Stops publishing, and disconnects when all tasks are done. @throws Error if some were done twice. */
+  /** Stops publishing, and disconnects when all tasks are done. @throws Error if some were not done, or twice. */
   async finish(): Promise<void> {
     this.running = false;
     await this.publishing;
-    while (this.open.size > 0) await sleep(10);
+    while (this.open.size > 0 && performance.now() - this.last < PATIENCE_MS) await sleep(10);
     await Promise.all([this.hub.close({ graceMs: 0 }), this.worker.close({ graceMs: 0 })]);
+    if (this.open.size > 0) throw new Error(`${this.open.size} tasks were not done`);
     if (this.twice.length > 0) throw new Error(`these tasks were done twice: ${this.twice.join(', ')}`);
   }
 
@@ -61,7 +70,7 @@ export class Trickle {
     const published: Promise<unknown>[] = [];
     while (this.running) {
       const id = `${this.sent++}`;
-      this.open.add(id);
+      this.open.set(id, performance.now());
       published.push(this.hub.publish({ to: MAILBOX, id }));
       await sleep(EVERY_MS);
     }

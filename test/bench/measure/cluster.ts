@@ -244,7 +244,8 @@ async function brokers(
       const run = await rig.load((load) =>
         counted(nats, monitor, all, () =>
           load.ask('nativeLoad', {
-            warmMs: span.warmMs * count,
+            // Under load, V8 compiles for five seconds, and longer if brokers share the processors.
+            warmMs: span.warmMs * (count + 1),
             measureMs: span.measureMs,
             batch: BATCH,
             taskBytes: TASK_BYTES,

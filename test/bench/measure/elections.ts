@@ -13,12 +13,15 @@ import type { Rig } from '../rig.ts';
 const TEXT = `
 Three brokers on three NATS servers, with three replicas. A requester publishes a task every ${EVERY_MS} ms to one mailbox, as in
 [shards that change their owner](moves.md). The server that leads the stream of that mailbox is killed (\`kill -9\`), and stays
-away. *Election* is the time until the stream has a new leader, and the cluster of servers too if it has lost its own
+away. *Election* is the time until the stream has a new leader, and the cluster of servers too if tasks wait for that
 (servers wait for 4 to 9 s, drawn by lot); *pause* is the longest time
-between two completions. Every task is counted: all were completed, each once.
+from a publish to its worker. Every task is counted: all were completed, each once.
 `;
 
-/** Seconds from the kill until there is a new leader, and without a completion. */
+/** How late the leader of the cluster may be noticed, in seconds. */
+const PROBE_S = 0.06;
+
+/** Seconds from the kill until there is a new leader, and that the slowest task took. */
 interface Kill {
   readonly election: number;
   readonly pause: number;
@@ -72,23 +75,24 @@ async function killLeader(servers: readonly NatsServer[], port: number): Promise
   const stream = streamName('agenthub', shard);
   const leader = await leaderOf(servers, stream);
   const witness = await connect({ servers: servers.find((server) => server !== leader)!.url });
-  const elected = Promise.withResolvers<void>();
-  witness.subscribe(`$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.${stream}`, {
-    callback: () => elected.resolve(),
-  });
+  const jsm = await witness.jetstreamManager({ checkAPI: false, timeout: 50 });
+  const advisory = `$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.${stream}`;
+  const elected = witness.subscribe(advisory, { timeout: 30_000 })[Symbol.asyncIterator]();
   await witness.flush();
   trickle.forget();
   const killedAt = performance.now();
+  const seconds = (): number => (performance.now() - killedAt) / 1000;
   await leader.kill();
-  await Promise.all([
-    elected.promise,
-    clusterLeader(await witness.jetstreamManager({ checkAPI: false, timeout: 100 })),
+  const [ofStream, ofCluster] = await Promise.all([
+    elected.next().then(seconds),
+    clusterLeader(jsm).then(seconds),
   ]);
-  const election = (performance.now() - killedAt) / 1000;
   // Other streams may find their leaders later, and that could stop the tasks again.
   await sleep(6000);
   await Promise.all([trickle.finish(), witness.close()]);
-  return { election, pause: trickle.longest / 1000 };
+  const pause = trickle.slowest / 1000;
+  // Tasks that went on before the cluster had its leader have not waited for that one.
+  return { election: ofCluster < pause + PROBE_S ? Math.max(ofStream, ofCluster) : ofStream, pause };
 }
 
 async function leaderOf(servers: readonly NatsServer[], stream: string): Promise<NatsServer> {

@@ -119,6 +119,7 @@ func (l open) awaitAttachments(worker *stream) {
 // again during the next measurement.
 func (l open) work(worker *stream, delivered func(batch int, at time.Time)) {
 	var settlements, settlement []byte
+	seen := make([]bool, l.Batches*l.size())
 	for left, sent, settled := l.Batches*l.size(), 0, 0; left > 0 || settled < sent; {
 		frame := worker.receive()
 		now := time.Now()
@@ -133,6 +134,10 @@ func (l open) work(worker *stream, delivered func(batch int, at time.Time)) {
 				for _, digit := range field(field(value, deliveryTask), taskID) {
 					id = 10*id + int(digit-'0')
 				}
+				if seen[id-l.First] {
+					panic("a task was delivered twice")
+				}
+				seen[id-l.First] = true
 				delivered((id-l.First)/l.size(), now)
 				left--
 				settlement = withField(settlement[:0], settlementLease, field(value, deliveryLease))
