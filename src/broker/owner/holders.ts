@@ -436,7 +436,7 @@ export class Holders {
     }
   }
 
-  /** Visits the tasks that sessions hold. It takes a few nanoseconds for each of the others. */
+  /** Visits the tasks that sessions hold. It looks at all slots, for a few nanoseconds each. */
   forEach(visit: (slot: number) => void): void {
     const { end } = this.state.tasks;
     for (let slot = 0; slot < end; slot++) if (this.isHeld(slot)) visit(slot);
