@@ -361,6 +361,9 @@ export class Effects implements TasksVisitor, OwnerOperations {
       state.relocate(known, this.batch, offset);
       return;
     }
+    // The log has lost the record that its writer knew, and another task has got that order. A replay may not see the
+    // other one, so the owner must write that this one is dropped.
+    if (state.knowing && state.at(task.order) !== NONE) return this.duplicate(task);
     this.readEntry(bytes);
     // Another schedule has taken its place while this was on its way to the log. The owner is about to drop this one.
     if (arrival.kind === Kind.schedule && this.slotOf(arrival.a, arrival.b, arrival.c, arrival.d) !== NONE)
@@ -432,8 +435,7 @@ export class Effects implements TasksVisitor, OwnerOperations {
     this.state.checkpointEnd = this.sequence;
   }
 
-  private duplicate(): void {
-    const { order, tag } = this.arrival;
+  private duplicate({ order, tag }: Pick<Arrival, 'order' | 'tag'> = this.arrival): void {
     this.state.undropped.set(order, tag);
     this.applied.duplicate(order, tag);
   }
