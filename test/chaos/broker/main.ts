@@ -14,7 +14,9 @@ process.on('message', (asked) => {
   // What the first collection finds dead is freed by the next ones.
   for (let time = 0; time < 3; time++) globalThis.gc?.();
   const { rss, heapUsed, external } = process.memoryUsage();
-  return process.send?.({ rss, heap: heapUsed + external });
+  // The log is in memory, and swings by megabytes between its cuts.
+  const logged = broker.owners.reduce((sum, { shard }) => sum + broker.log.extent(shard).bytes, 0);
+  return process.send?.({ rss, heap: heapUsed + external - logged });
 });
 process.on('disconnect', () => process.exit(0));
 process.send?.({ grpcPort });
