@@ -93,6 +93,30 @@ describe('the state of a shard', () => {
     expect([state.tasks.count, state.epoch.counter, state.ownerSequence]).toEqual([1, 2, 3]);
   });
 
+  test('has the owner drop a kept result of a record that the log has lost, if a new task has its order', () => {
+    const reader = new Reader();
+    const { applier, state } = reader;
+    reader.live();
+    applier.apply(1, 'tasks', tasks('a'));
+    const name = { order: 1 * 8192, tag: TAG + 1, slot: 0, mailbox: 'dead:reply:planner', type: 'ocr' };
+    const past = { accepted: 1000, attempts: 0, deliveries: 1, notBefore: 0, deadline: 0, flags: 0 };
+    const death = { reason: 'retention', error: '', at: 1000 } as const;
+    const entry = encodeEntry(head('a', Kind.result), Buffer.from('a'));
+    applier.apply(
+      2,
+      'owner',
+      decisions((record) => record.copy({ ...name, ...past, session: '', death }, entry)),
+    );
+    expect([state.tasks.count, state.find(name.order, TAG)]).toEqual([1, 0]);
+    expect(reader.told.at(-1)).toBe(`duplicate ${name.order} ${name.tag}`);
+    applier.apply(
+      3,
+      'owner',
+      decisions((record) => record.drop(name.order, name.tag, 0)),
+    );
+    expect([state.tasks.count, state.undropped.size]).toEqual([1, 0]);
+  });
+
   test('keeps what a record says before the place where it can not be read', () => {
     const { applier, state } = new Reader();
     const record = tasks('a', 'b');
