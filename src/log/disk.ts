@@ -13,10 +13,13 @@ import {
   statfs,
   unlink,
   writev,
+  writevSync,
 } from 'node:fs';
 import { mkdir, open as openFile, readdir as listFolder, realpath } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { HubError } from '../std/errors.ts';
+import { systemClock } from '../std/system.ts';
+import { DirectWrites } from './direct-writes.ts';
 import { type FolderLock, lockFolder } from './lock.ts';
 import { decodeHeader, HEADER_BYTES, segmentNumber } from './segment.ts';
 import type { Done, Storage, StorageError, StoredFile, WritableFile } from './storage.ts';
@@ -85,6 +88,7 @@ export class DiskStorage implements Storage {
   readonly folder: string;
   readonly #lock: FolderLock;
   readonly #spares: string[];
+  readonly #direct: DirectWrites;
   #scarce = false;
 
   /**
@@ -92,19 +96,20 @@ export class DiskStorage implements Storage {
    *
    * @throws HubError `conflict` if another process uses it, `invalid` if it can't be used.
    */
-  static async open(folder: string): Promise<DiskStorage> {
+  static async open(folder: string, direct = new DirectWrites()): Promise<DiskStorage> {
     try {
       await makeFolder(resolve(folder));
       const path = await realpath(folder);
       const lock = await lockFolder(path);
-      return new DiskStorage(path, lock, await listFolder(path));
+      return new DiskStorage(path, lock, await listFolder(path), direct);
     } catch (cause) {
       throw cause instanceof HubError ? cause : unusable(folder, cause);
     }
   }
 
-  private constructor(folder: string, lock: FolderLock, names: readonly string[]) {
+  private constructor(folder: string, lock: FolderLock, names: readonly string[], direct: DirectWrites) {
     this.folder = folder;
+    this.#direct = direct;
     this.#lock = lock;
     this.#spares = names.filter((name) => name.endsWith(SPARE));
   }
@@ -231,7 +236,7 @@ export class DiskStorage implements Storage {
     const through = durable ? WRITE_THROUGH : 0;
     open(this.#path(name), constants.O_RDWR | flags | through, (error, fd) => {
       if (error !== null) done(error, undefined);
-      else done(undefined, new DiskFile(fd, durable && through === 0));
+      else done(undefined, new DiskFile(fd, durable && through === 0, this.#direct));
     });
   }
 
@@ -249,18 +254,26 @@ class DiskFile implements WritableFile {
   readonly #fd: number;
   /** Whether to flush after each write. */
   readonly #flush: boolean;
+  readonly #direct: DirectWrites;
   #running = 0;
   #onQuiet: (() => void) | undefined;
 
-  constructor(fd: number, flush: boolean) {
+  constructor(fd: number, flush: boolean, direct: DirectWrites) {
     this.#fd = fd;
     this.#flush = flush;
+    this.#direct = direct;
   }
 
   write(chunks: readonly Uint8Array[], position: number, done: Done): void {
-    const finish = this.#begin(done);
+    const isDirect = this.#direct.suits(chunks.reduce((bytes, { length }) => bytes + length, 0));
+    const write = isDirect ? writeDirectly : writev;
+    const began = systemClock.elapsed();
+    const finish = this.#begin((error) => {
+      this.#direct.took(began, systemClock.elapsed(), isDirect);
+      done(error);
+    });
     const from = (chunks: readonly Uint8Array[], position: number): void => {
-      writev(this.#fd, chunks, position, (error, written) => {
+      write(this.#fd, chunks, position, (error, written) => {
         if (error !== null) return finish(error);
         const rest = without(chunks, written);
         if (rest.length > 0) from(rest, position + written);
@@ -298,6 +311,20 @@ class DiskFile implements WritableFile {
       done(error ?? undefined);
       onQuiet?.();
     };
+  }
+}
+
+/** Like `writev`, but on this thread. */
+function writeDirectly(
+  fd: number,
+  chunks: readonly Uint8Array[],
+  position: number,
+  done: (error: StorageError | null, written: number) => void,
+): void {
+  try {
+    process.nextTick(done, null, writevSync(fd, chunks, position));
+  } catch (error) {
+    process.nextTick(done, error, 0);
   }
 }
 

@@ -102,7 +102,7 @@ export interface FlushLoad {
 
 /**
  * Milliseconds that each write with `fdatasync` in `folder` takes. `blocking` is the time of the device and the file
- * system; `pooled` goes through Node's thread pool, which is the least for a program that must not block.
+ * system; `pooled` goes through Node's thread pool.
  */
 export async function flushLoad({
   folder,

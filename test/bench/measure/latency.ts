@@ -13,7 +13,7 @@ One task of ${TASK_BYTES} bytes at a time: from the write of the publish frame t
 lives in the same process as the publisher, has its delivery. It is then completed, and when that is acknowledged
 the next one follows. With the file log a task is delivered only after it was flushed to the device, so a write of
 ${RECORD_BYTES} bytes with fdatasync, one after the other in the same folder, stands beside it: blocking, which is
-the device and the file system alone; and through Node's thread pool, as a program must do it that goes on serving.
+the device and the file system alone; and through Node's thread pool, as the broker does it if a commit is large or the disk slow.
 *Bare grpc-js* is the same way through a peer that does nothing: a message to it on one stream, and one from it on
 another. All take turns; a figure is the median of the turns.
 `;

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { DirectWrites } from '../../../src/log/direct-writes.ts';
 import { DiskStorage, hasLog } from '../../../src/log/disk.ts';
 import type { StorageError, StoredFile, WritableFile } from '../../../src/log/storage.ts';
 
@@ -18,13 +19,23 @@ function value<T>(begin: (done: (error: StorageError | undefined, value: T) => v
 const act = (begin: (done: (error: StorageError | undefined) => void) => void): Promise<unknown> =>
   value<unknown>((done) => begin((error) => done(error, undefined)));
 
-describe('DiskStorage', () => {
+/** Has all writes go one way, however long they take. */
+class OneWay extends DirectWrites {
+  isDirect = false;
+
+  override suits(): boolean {
+    return this.isDirect;
+  }
+}
+
+describe.each([true, false])('DiskStorage (direct writes: %s)', (isDirect) => {
   let parent = '';
   let disk: DiskStorage;
 
   beforeEach(async () => {
     parent = await mkdtemp(join(tmpdir(), 'agenthub-disk-'));
-    disk = await DiskStorage.open(join(parent, 'made', 'when', 'needed'));
+    const way = Object.assign(new OneWay(), { isDirect });
+    disk = await DiskStorage.open(join(parent, 'made', 'when', 'needed'), way);
   });
 
   afterEach(async () => {
@@ -64,6 +75,19 @@ describe('DiskStorage', () => {
     await act((done) => file.write(chunks, 0, done));
     expect(await content()).toBe('0123456789'.repeat(500));
     await act((done) => file.close(done));
+  });
+
+  test('answers a write later, also one that fails', async () => {
+    const file = await create('');
+    const write = (position: number): Promise<unknown> =>
+      new Promise((resolve) => {
+        let isLater = false;
+        file.write([Buffer.from('x')], position, (error) => resolve({ isLater, code: error?.code }));
+        isLater = true;
+      });
+    expect(await write(0)).toEqual({ isLater: true, code: undefined });
+    await act((done) => file.close(done));
+    expect(await write(1)).toEqual({ isLater: true, code: 'EBADF' });
   });
 
   test('cuts and extends files', async () => {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -76,18 +77,26 @@ func (l open) size() int { return len(l.Templates[0].IDs) }
 
 func (l open) publish(publisher *stream, due func(int) time.Time) {
 	alarm := newAlarm()
+	id := fmt.Appendf(nil, "%0*d", l.Digits, l.First)
 	for batch := range l.Batches {
 		template := l.Templates[batch%len(l.Templates)]
-		for index, place := range template.IDs {
-			id := l.First + batch*l.size() + index
-			for at := place + l.Digits - 1; at >= place; at, id = at-1, id/10 {
-				template.Body[at] = '0' + byte(id%10)
-			}
+		for _, place := range template.IDs {
+			copy(template.Body[place:], id)
+			count(id)
 		}
 		frame := batchFrame(clientPublish, batch+1, template.Body)
 		alarm.sleepUntil(due(batch))
 		publisher.send(frame)
 	}
+}
+
+// count adds one to a decimal number.
+func count(digits []byte) {
+	at := len(digits) - 1
+	for ; digits[at] == '9'; at-- {
+		digits[at] = '0'
+	}
+	digits[at]++
 }
 
 func (l open) readAcks(publisher *stream) {
