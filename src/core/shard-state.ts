@@ -197,7 +197,6 @@ export class ShardState {
   private insert(arrival: Arrival): number {
     const { tasks } = this;
     const slot = tasks.take(arrival.order);
-    tasks.state[slot] = State.queued;
     tasks.kind[slot] = arrival.kind;
     tasks.priority[slot] = arrival.priority;
     tasks.flags[slot] = arrival.flags;

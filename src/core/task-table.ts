@@ -98,7 +98,8 @@ export class TaskTable {
 
   /** The number of slots in use. */
   count = 0;
-  private freeHead = NONE;
+  /** Where the search for a free slot goes on. */
+  private cursor = 0;
   private fresh = 0;
 
   /** The number of rows. Columns kept outside this table need as many. */
@@ -106,15 +107,21 @@ export class TaskTable {
     return this.state.length;
   }
 
-  /** Takes a free slot for the task with that order. Its other columns hold garbage until they are set. */
+  /**
+   * Takes a free slot for a queued task with that order. Its other columns hold garbage until they are set.
+   *
+   * Slots are taken in turn (next fit), so that tasks which wait together lie together. A list of free slots would
+   * shuffle a backlog in time, and then each column of each task is a miss in the processor's cache. A round covers a
+   * quarter more slots than are in use, so the search is short on average.
+   */
   take(order: number): number {
-    let slot = this.freeHead;
-    if (slot !== NONE) {
-      this.freeHead = this.next[slot]!;
-    } else {
-      if (this.fresh === this.state.length) this.grow();
-      slot = this.fresh++;
-    }
+    const round = this.count + (this.count >>> 2) + 1;
+    let slot = this.freeFrom(this.cursor);
+    if (slot >= round) slot = this.freeFrom(0);
+    if (slot === this.capacity) this.grow();
+    if (slot === this.fresh) this.fresh++;
+    this.cursor = slot + 1;
+    this.state[slot] = State.queued;
     this.order[slot] = order;
     this.count++;
     return slot;
@@ -123,8 +130,6 @@ export class TaskTable {
   /** Frees the slot. */
   give(slot: number): void {
     this.state[slot] = State.free;
-    this.next[slot] = this.freeHead;
-    this.freeHead = slot;
     this.count--;
   }
 
@@ -141,6 +146,14 @@ export class TaskTable {
   /** One more than the highest slot ever used. */
   get end(): number {
     return this.fresh;
+  }
+
+  /** The first free slot from that one on; {@link capacity} if there is none. */
+  private freeFrom(slot: number): number {
+    const { state } = this;
+    if (slot < state.length && state[slot] === State.free) return slot;
+    const found = state.indexOf(State.free, slot);
+    return found < 0 ? state.length : found;
   }
 
   private grow(): void {

@@ -1,5 +1,15 @@
-/** Number of used entries that are kept before their memory is released. */
-const ROOM = 1024;
+/** Number of leases for which there is room at first. */
+const FIRST = 64;
+/** An empty queue keeps room for at most so many. */
+const KEPT = 16_384;
+
+// The places of a lease's numbers in its row. An object of these would share its hidden class with a `DecidedLease`,
+// and when an order outgrows that class, V8 14 compiles and discards the code that reads the object, for ever.
+const SLOT = 0;
+const ORDER = 1;
+const DELIVERY = 2;
+const TIME = 3;
+const COLUMNS = 4;
 
 /** A lease that was decided, but may not be in the log yet. */
 export interface DecidedLease {
@@ -15,29 +25,27 @@ export interface DecidedLease {
  * because the end says everything.
  */
 export class LeaseQueue {
-  private slots: number[] = [];
-  private orders: number[] = [];
-  private deliveries: number[] = [];
-  private sessions: string[] = [];
-  private times: number[] = [];
+  /** A ring, whose length is a power of two, so that a lease allocates nothing. */
+  private sessions = new Array<string>(FIRST).fill('');
+  private rows = new Float64Array(COLUMNS * FIRST);
   private head = 0;
   private readonly lease: DecidedLease = { slot: 0, order: 0, delivery: 0, session: '' };
-
-  get size(): number {
-    return this.slots.length - this.head;
-  }
+  size = 0;
 
   /** When the oldest one was decided, in Unix milliseconds, or `Infinity`. */
   get oldest(): number {
-    return this.times[this.head] ?? Infinity;
+    return this.size === 0 ? Infinity : this.rows[COLUMNS * this.head + TIME]!;
   }
 
   push(slot: number, order: number, delivery: number, session: string, at: number): void {
-    this.slots.push(slot);
-    this.orders.push(order);
-    this.deliveries.push(delivery);
-    this.sessions.push(session);
-    this.times.push(at);
+    if (this.size === this.sessions.length) this.resize(2 * this.size);
+    const { rows } = this;
+    const place = this.place(this.size++);
+    this.sessions[place] = session;
+    rows[COLUMNS * place + SLOT] = slot;
+    rows[COLUMNS * place + ORDER] = order;
+    rows[COLUMNS * place + DELIVERY] = delivery;
+    rows[COLUMNS * place + TIME] = at;
   }
 
   /**
@@ -45,33 +53,46 @@ export class LeaseQueue {
    * again.
    */
   take(until: number, most: number, visit: (lease: DecidedLease) => void): void {
-    const { lease, times } = this;
-    for (let left = most; left > 0 && this.head < times.length && times[this.head]! <= until; left--) {
-      lease.slot = this.slots[this.head]!;
-      lease.order = this.orders[this.head]!;
-      lease.delivery = this.deliveries[this.head]!;
-      lease.session = this.sessions[this.head]!;
-      this.head++;
+    const { lease } = this;
+    for (let left = most; left > 0 && this.size > 0 && this.oldest <= until; left--) {
+      const { rows, head } = this;
+      lease.slot = rows[COLUMNS * head + SLOT]! | 0;
+      lease.order = rows[COLUMNS * head + ORDER]!;
+      lease.delivery = rows[COLUMNS * head + DELIVERY]! | 0;
+      lease.session = this.sessions[head]!;
+      this.head = this.place(1);
+      this.size--;
       visit(lease);
     }
-    if (this.head > ROOM && this.head * 2 > times.length) this.shrink();
+    if (this.size === 0 && this.sessions.length > KEPT) this.resize(FIRST);
   }
 
   /** Slots of the session's leases. */
   slotsOf(session: string): number[] {
     const slots: number[] = [];
-    for (let at = this.head; at < this.slots.length; at++) {
-      if (this.sessions[at] === session) slots.push(this.slots[at]!);
+    for (let index = 0; index < this.size; index++) {
+      const place = this.place(index);
+      if (this.sessions[place] === session) slots.push(this.rows[COLUMNS * place + SLOT]!);
     }
     return slots;
   }
 
-  private shrink(): void {
-    this.slots = this.slots.slice(this.head);
-    this.orders = this.orders.slice(this.head);
-    this.deliveries = this.deliveries.slice(this.head);
-    this.sessions = this.sessions.slice(this.head);
-    this.times = this.times.slice(this.head);
+  /** Where the lease is that has so many older ones. */
+  private place(index: number): number {
+    return (this.head + index) & (this.sessions.length - 1);
+  }
+
+  private resize(room: number): void {
+    const sessions = new Array<string>(room).fill('');
+    const rows = new Float64Array(COLUMNS * room);
+    for (let index = 0; index < this.size; index++) {
+      const place = this.place(index);
+      sessions[index] = this.sessions[place]!;
+      for (let column = 0; column < COLUMNS; column++)
+        rows[COLUMNS * index + column] = this.rows[COLUMNS * place + column]!;
+    }
+    this.sessions = sessions;
+    this.rows = rows;
     this.head = 0;
   }
 }

@@ -1,12 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { orderOf, RECORD_TASKS, State, TaskTable } from '../../../src/core/task-table.ts';
-
-function take(table: TaskTable, order: number): number {
-  const slot = table.take(order);
-  table.state[slot] = State.queued;
-  return slot;
-}
+import { orderOf, RECORD_TASKS, TaskTable } from '../../../src/core/task-table.ts';
 
 describe('the name of a task in the log', () => {
   test('is one exact number that grows with the sequence, then with the index', () => {
@@ -20,7 +14,7 @@ describe('the table of tasks', () => {
   test('keeps what it holds while it grows', () => {
     const table = new TaskTable();
     for (let order = 1; order <= 5000; order++) {
-      const slot = take(table, order);
+      const slot = table.take(order);
       table.deadline[slot] = order + 0.5;
       table.deliveries[slot] = order;
     }
@@ -38,7 +32,7 @@ describe('the table of tasks', () => {
 
   test('says that a slot holds a task only as long as it does', () => {
     const table = new TaskTable();
-    const slot = take(table, 42);
+    const slot = table.take(42);
     expect([table.holds(slot, 42), table.holds(slot, 43), table.holds(slot + 1, 42)]).toEqual([
       true,
       false,
@@ -46,22 +40,45 @@ describe('the table of tasks', () => {
     ]);
     table.give(slot);
     expect(table.holds(slot, 42)).toBe(false);
-    expect([take(table, 43), table.holds(slot, 42), table.holds(slot, 43)]).toEqual([slot, false, true]);
+    expect([table.take(43), table.holds(slot, 42), table.holds(slot, 43)]).toEqual([slot, false, true]);
   });
 
-  test('never gives a slot to two tasks, and none away while old ones are free', () => {
+  test('keeps the tasks of a backlog together, however long its mailboxes are served at different times', () => {
+    const table = new TaskTable();
+    const mailboxes: number[][] = [[], [], []];
+    const arrive = (each: number): void => {
+      for (let left = each; left > 0; left--) for (const mailbox of mailboxes) mailbox.push(table.take(1));
+    };
+    arrive(1000);
+    for (let turn = 0; turn < 1000; turn++) {
+      for (const mailbox of mailboxes) for (const slot of mailbox.splice(0, 37)) table.give(slot);
+      arrive(37);
+    }
+    const slots = mailboxes[0]!;
+    const leaps = slots.filter((slot, at) => at > 0 && slot - slots[at - 1]! !== mailboxes.length);
+    expect(leaps.length).toBeLessThan(10);
+  });
+
+  test('goes back to its first slots when a backlog is gone', () => {
+    const table = new TaskTable();
+    for (const slot of Array.from({ length: 1000 }, () => table.take(1))) table.give(slot);
+    expect([table.take(1), table.take(2)]).toEqual([0, 1]);
+  });
+
+  test('never gives a slot to two tasks, and needs at most a quarter more than were ever in use', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(1000), { maxLength: 300 }), (picks) => {
         const table = new TaskTable();
         const held: number[] = [];
         let most = 0;
         picks.forEach((pick, order) => {
-          if (pick % 5 < 3) held.push(take(table, order));
+          if (pick % 5 < 3) held.push(table.take(order));
           else if (held.length > 0) table.give(held.splice(pick % held.length, 1)[0]!);
           most = Math.max(most, held.length);
           expect([...table.slots()]).toEqual(held.toSorted((a, b) => a - b));
         });
-        expect([table.count, table.end]).toEqual([held.length, most]);
+        expect(table.count).toBe(held.length);
+        expect(table.end).toBeLessThanOrEqual(1.25 * most);
       }),
       { numRuns: 50 },
     );

@@ -23,6 +23,17 @@ describe('leases that are not written yet', () => {
     expect([queue.size, queue.oldest]).toEqual([0, Infinity]);
   });
 
+  test('keep their order while more come than go, and after a crowd has gone', () => {
+    const queue = new LeaseQueue();
+    const seen: string[] = [];
+    const lease = (slot: number): string => `${slot} ${2 ** 40 + slot} ${slot % 7} s${slot}`;
+    for (let slot = 0; slot < 60_000; slot++) {
+      queue.push(slot, 2 ** 40 + slot, slot % 7, `s${slot}`, slot);
+      seen.push(...taken(queue, slot < 50_000 ? slot / 3 : slot));
+    }
+    expect(seen).toEqual(Array.from({ length: 60_000 }, (_, slot) => lease(slot)));
+  });
+
   test('are not mixed up when thousands have gone through', () => {
     const queue = new LeaseQueue();
     const seen: number[] = [];
