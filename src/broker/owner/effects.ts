@@ -361,9 +361,10 @@ export class Effects implements TasksVisitor, OwnerOperations {
       state.relocate(known, this.batch, offset);
       return;
     }
-    // The log has lost the record that its writer knew, and another task has got that order. A replay may not see the
-    // other one, so the owner must write that this one is dropped.
-    if (state.knowing && state.at(task.order) !== NONE) return this.duplicate(task);
+    // The log has lost the record that its writer knew, and another task has got that order, or may get it. A replay
+    // may not see the other one, so the owner must write that this one is dropped.
+    const isTaken = state.knowing && state.at(task.order) !== NONE;
+    if (isTaken || task.order >= orderOf(this.sequence, 0)) return this.duplicate(task);
     this.readEntry(bytes);
     // Another schedule has taken its place while this was on its way to the log. The owner is about to drop this one.
     if (arrival.kind === Kind.schedule && this.slotOf(arrival.a, arrival.b, arrival.c, arrival.d) !== NONE)

@@ -93,12 +93,15 @@ describe('the state of a shard', () => {
     expect([state.tasks.count, state.epoch.counter, state.ownerSequence]).toEqual([1, 2, 3]);
   });
 
-  test('has the owner drop a kept result of a record that the log has lost, if a new task has its order', () => {
+  test.each([
+    ['has its order', 1],
+    ['may get its order', 3],
+  ])('has the owner drop a kept result of a record that the log has lost, if a new task %s', (_, lost) => {
     const reader = new Reader();
     const { applier, state } = reader;
     reader.live();
     applier.apply(1, 'tasks', tasks('a'));
-    const name = { order: 1 * 8192, tag: TAG + 1, slot: 0, mailbox: 'dead:reply:planner', type: 'ocr' };
+    const name = { order: lost * 8192, tag: TAG + 1, slot: 0, mailbox: 'dead:reply:planner', type: 'ocr' };
     const past = { accepted: 1000, attempts: 0, deliveries: 1, notBefore: 0, deadline: 0, flags: 0 };
     const death = { reason: 'retention', error: '', at: 1000 } as const;
     const entry = encodeEntry(head('a', Kind.result), Buffer.from('a'));
@@ -107,7 +110,7 @@ describe('the state of a shard', () => {
       'owner',
       decisions((record) => record.copy({ ...name, ...past, session: '', death }, entry)),
     );
-    expect([state.tasks.count, state.find(name.order, TAG)]).toEqual([1, 0]);
+    expect([state.tasks.count, state.find(1 * 8192, TAG)]).toEqual([1, 0]);
     expect(reader.told.at(-1)).toBe(`duplicate ${name.order} ${name.tag}`);
     applier.apply(
       3,
