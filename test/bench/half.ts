@@ -17,5 +17,7 @@ export async function atHalf(rig: Rig, port: number, span: Span, tell: Rig['tell
   const most = await rig.load((child) => child.ask('nativeLoad', { ...load, outstanding: 128, first: 1e9 }));
   const rate = (most.tasks / most.ms) * 500;
   tell(`${short(rate)} tasks/s`);
-  return { rate, ...(await openLoad({ ...load, tasksPerSecond: rate, first: 2e9 })) };
+  // When the first sessions of a broker end, V8 discards much of what it has compiled.
+  const warmMs = 3 * span.warmMs;
+  return { rate, ...(await openLoad({ ...load, warmMs, tasksPerSecond: rate, first: 2e9 })) };
 }

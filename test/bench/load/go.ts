@@ -7,7 +7,13 @@ const run = promisify(execFile);
 export async function inGo<Result>(kind: 'calls' | 'open', load: object): Promise<Result> {
   const running = run('go', ['-C', `${import.meta.dirname}/go`, 'run', '.', kind]);
   running.child.stdin?.end(JSON.stringify(load, asBase64));
-  return JSON.parse((await running).stdout) as Result;
+  const { stdout } = await running.catch((cause: NodeJS.ErrnoException) => {
+    if (cause.code !== 'ENOENT') throw cause;
+    throw new Error('the clients of this measurement are written in Go; install it: https://go.dev/dl', {
+      cause,
+    });
+  });
+  return JSON.parse(stdout) as Result;
 }
 
 function asBase64(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {

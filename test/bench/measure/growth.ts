@@ -23,7 +23,8 @@ interface Point {
 export async function growth(rig: Rig): Promise<Report> {
   const [turns, span] = rig.quick
     ? [1, { warmMs: 1000, measureMs: 1000 }]
-    : [5, { warmMs: 3000, measureMs: 3000 }];
+    : // The ids that a broker remembers reach their limit after some seconds, and then V8 compiles once more.
+      [5, { warmMs: 7000, measureMs: 3000 }];
   const counts = rig.quick ? [10, 1000] : [10, 100, 1000, 10_000, 100_000];
   const backlogs = rig.quick ? [0, 100_000] : [0, 10_000, 100_000, 1_000_000];
   const byAgents = new Map<number, Point[]>(counts.map((count) => [count, []]));
