@@ -128,7 +128,7 @@ export class Outbound {
   private schedule(): void {
     if (this.scheduled || !this.transport) return;
     this.scheduled = true;
-    this.clock.soon(() => {
+    this.clock.next(() => {
       this.scheduled = false;
       this.flush();
     });

@@ -322,9 +322,10 @@ function writeDirectly(
   done: (error: StorageError | null, written: number) => void,
 ): void {
   try {
-    process.nextTick(done, null, writevSync(fd, chunks, position));
+    const written = writevSync(fd, chunks, position);
+    systemClock.next(() => done(null, written));
   } catch (error) {
-    process.nextTick(done, error, 0);
+    systemClock.next(() => done(error as StorageError, 0));
   }
 }
 

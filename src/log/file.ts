@@ -320,7 +320,7 @@ export class FileLog implements Log {
   #wake(): void {
     if (this.#state !== 'idle') return;
     this.#state = 'woken';
-    this.#clock.soon(() => this.#flush());
+    this.#clock.next(() => this.#flush());
   }
 
   #flush(): void {

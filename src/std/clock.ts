@@ -19,6 +19,11 @@ export interface Clock {
   after(ms: number, run: () => void): Timer;
   /** Calls `run` once, after input that is already waiting has been read. */
   soon(run: () => void): void;
+  /**
+   * Like {@link soon}, but if that or this has called the caller, no more input is read first. For steps that pass on what
+   * is complete: with `soon`, it would wait at each of them for all that has come since. Such a chain must end.
+   */
+  next(run: () => void): void;
 }
 
 /** Resolves after at least `ms` milliseconds. */

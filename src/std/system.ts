@@ -73,10 +73,33 @@ function createSystemClock(): Clock {
     after(ms, run) {
       return startTimer(ms, run);
     },
-    soon(run) {
-      setImmediate(run);
-    },
+    ...createTurns(),
   };
+}
+
+/** One callback of the event loop runs all that is due soon, so that what follows next can follow all of it. */
+function createTurns(): Pick<Clock, 'soon' | 'next'> {
+  let coming: (() => void)[] = [];
+  let current: (() => void)[] | undefined;
+  const turn = (): void => {
+    const runs = (current = coming);
+    coming = [];
+    for (const run of runs) {
+      try {
+        run();
+      } catch (error) {
+        // The others must run also in a process that survives uncaught errors.
+        process.nextTick(() => {
+          throw error;
+        });
+      }
+    }
+    current = undefined;
+  };
+  const soon = (run: () => void): void => {
+    if (coming.push(run) === 1) setImmediate(turn);
+  };
+  return { soon, next: (run) => void (current ? current.push(run) : soon(run)) };
 }
 
 function startTimer(ms: number, run: () => void): Timer {

@@ -11,6 +11,7 @@ const clock = {
   elapsed: () => NOW,
   after: () => ({ cancel: () => undefined }),
   soon: () => undefined,
+  next: () => undefined,
 };
 
 const DRAINING: BrokerClusterStatus = {

@@ -15,6 +15,7 @@ const clock: Clock = {
   elapsed: () => now,
   after: () => ({ cancel: () => undefined }),
   soon: () => undefined,
+  next: () => undefined,
 };
 
 const probe: ProcessProbe = {
