@@ -24,6 +24,14 @@ import { type FolderLock, lockFolder } from './lock.ts';
 import { decodeHeader, HEADER_BYTES, segmentNumber } from './segment.ts';
 import type { Done, Storage, StorageError, StoredFile, WritableFile } from './storage.ts';
 
+type Written = [error: StorageError | null, bytes: number];
+type Writev = (
+  fd: number,
+  chunks: readonly Uint8Array[],
+  position: number,
+  done: (...written: Written) => void,
+) => void;
+
 const NOTHING = new Uint8Array(0);
 /** On other platforms, the flag is missing, or does not reach the device like fdatasync does. */
 const WRITE_THROUGH = process.platform === 'linux' ? constants.O_DSYNC : 0;
@@ -96,7 +104,7 @@ export class DiskStorage implements Storage {
    *
    * @throws HubError `conflict` if another process uses it, `invalid` if it can't be used.
    */
-  static async open(folder: string, direct = new DirectWrites()): Promise<DiskStorage> {
+  static async open(folder: string, direct = new DirectWrites(systemClock)): Promise<DiskStorage> {
     try {
       await makeFolder(resolve(folder));
       const path = await realpath(folder);
@@ -236,9 +244,25 @@ export class DiskStorage implements Storage {
     const through = durable ? WRITE_THROUGH : 0;
     open(this.#path(name), constants.O_RDWR | flags | through, (error, fd) => {
       if (error !== null) done(error, undefined);
-      else done(undefined, new DiskFile(fd, durable && through === 0, this.#direct));
+      else if (through !== 0) done(undefined, new DiskFile(fd, false, this.#writeThrough));
+      else done(undefined, new DiskFile(fd, durable, writev));
     });
   }
+
+  /** Like `writev`, but on this thread if that is better. */
+  readonly #writeThrough: Writev = (fd, chunks, position, done) => {
+    const isDirect = this.#direct.suits(chunks.reduce((bytes, { length }) => bytes + length, 0));
+    const ended = this.#direct.time(isDirect);
+    if (isDirect) {
+      const [error, written] = writeNow(fd, chunks, position);
+      ended();
+      return systemClock.next(() => done(error, written));
+    }
+    writev(fd, chunks, position, (error, written) => {
+      ended();
+      done(error, written);
+    });
+  };
 
   /** Makes the file names in the folder durable. */
   #syncFolder(done: Done): void {
@@ -254,26 +278,20 @@ class DiskFile implements WritableFile {
   readonly #fd: number;
   /** Whether to flush after each write. */
   readonly #flush: boolean;
-  readonly #direct: DirectWrites;
+  readonly #writev: Writev;
   #running = 0;
   #onQuiet: (() => void) | undefined;
 
-  constructor(fd: number, flush: boolean, direct: DirectWrites) {
+  constructor(fd: number, flush: boolean, write: Writev) {
     this.#fd = fd;
     this.#flush = flush;
-    this.#direct = direct;
+    this.#writev = write;
   }
 
   write(chunks: readonly Uint8Array[], position: number, done: Done): void {
-    const isDirect = this.#direct.suits(chunks.reduce((bytes, { length }) => bytes + length, 0));
-    const write = isDirect ? writeDirectly : writev;
-    const began = systemClock.elapsed();
-    const finish = this.#begin((error) => {
-      this.#direct.took(began, systemClock.elapsed(), isDirect);
-      done(error);
-    });
+    const finish = this.#begin(done);
     const from = (chunks: readonly Uint8Array[], position: number): void => {
-      write(this.#fd, chunks, position, (error, written) => {
+      this.#writev(this.#fd, chunks, position, (error, written) => {
         if (error !== null) return finish(error);
         const rest = without(chunks, written);
         if (rest.length > 0) from(rest, position + written);
@@ -314,18 +332,11 @@ class DiskFile implements WritableFile {
   }
 }
 
-/** Like `writev`, but on this thread. */
-function writeDirectly(
-  fd: number,
-  chunks: readonly Uint8Array[],
-  position: number,
-  done: (error: StorageError | null, written: number) => void,
-): void {
+function writeNow(fd: number, chunks: readonly Uint8Array[], position: number): Written {
   try {
-    const written = writevSync(fd, chunks, position);
-    systemClock.next(() => done(null, written));
+    return [null, writevSync(fd, chunks, position)];
   } catch (error) {
-    systemClock.next(() => done(error as StorageError, 0));
+    return [error as StorageError, 0];
   }
 }
 

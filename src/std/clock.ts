@@ -20,8 +20,9 @@ export interface Clock {
   /** Calls `run` once, after input that is already waiting has been read. */
   soon(run: () => void): void;
   /**
-   * Like {@link soon}, but if that or this has called the caller, no more input is read first. For steps that pass on what
-   * is complete: with `soon`, it would wait at each of them for all that has come since. Such a chain must end.
+   * Called from a callback of {@link soon} or of this, calls `run` in the same turn, after the others; otherwise it is
+   * like `soon`. For steps that pass on finished work, which should not wait for new input. No input is read until a
+   * chain of them has ended.
    */
   next(run: () => void): void;
 }

@@ -84,17 +84,14 @@ function createTurns(): Pick<Clock, 'soon' | 'next'> {
   const turn = (): void => {
     const runs = (current = coming);
     coming = [];
-    for (const run of runs) {
-      try {
-        run();
-      } catch (error) {
-        // The others must run also in a process that survives uncaught errors.
-        process.nextTick(() => {
-          throw error;
-        });
-      }
+    let called = 0;
+    try {
+      while (called < runs.length) runs[called++]!();
+    } finally {
+      current = undefined;
+      // After an error, the process ends before the others are called. If it is made to survive, they are not lost.
+      if (called < runs.length) for (const run of runs.slice(called)) soon(run);
     }
-    current = undefined;
   };
   const soon = (run: () => void): void => {
     if (coming.push(run) === 1) setImmediate(turn);

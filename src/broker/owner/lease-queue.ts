@@ -3,8 +3,8 @@ const FIRST = 64;
 /** An empty queue keeps room for at most so many. */
 const KEPT = 16_384;
 
-// The places of a lease's numbers in its row. An object of these would share its hidden class with a `DecidedLease`,
-// and when an order outgrows that class, V8 14 compiles and discards the code that reads the object, for ever.
+// The columns of a lease's row. As an object `{ slot, order, … }`, they would share their hidden class with a
+// `DecidedLease`. Once an order is no small integer, V8 14 would compile and discard all code that reads it, for ever.
 const SLOT = 0;
 const ORDER = 1;
 const DELIVERY = 2;
@@ -30,17 +30,21 @@ export class LeaseQueue {
   private rows = new Float64Array(COLUMNS * FIRST);
   private head = 0;
   private readonly lease: DecidedLease = { slot: 0, order: 0, delivery: 0, session: '' };
-  size = 0;
+  private count = 0;
+
+  get size(): number {
+    return this.count;
+  }
 
   /** When the oldest one was decided, in Unix milliseconds, or `Infinity`. */
   get oldest(): number {
-    return this.size === 0 ? Infinity : this.rows[COLUMNS * this.head + TIME]!;
+    return this.count === 0 ? Infinity : this.rows[COLUMNS * this.head + TIME]!;
   }
 
   push(slot: number, order: number, delivery: number, session: string, at: number): void {
-    if (this.size === this.sessions.length) this.resize(2 * this.size);
+    if (this.count === this.sessions.length) this.resize(2 * this.count);
     const { rows } = this;
-    const place = this.place(this.size++);
+    const place = this.place(this.count++);
     this.sessions[place] = session;
     rows[COLUMNS * place + SLOT] = slot;
     rows[COLUMNS * place + ORDER] = order;
@@ -54,23 +58,23 @@ export class LeaseQueue {
    */
   take(until: number, most: number, visit: (lease: DecidedLease) => void): void {
     const { lease } = this;
-    for (let left = most; left > 0 && this.size > 0 && this.oldest <= until; left--) {
+    for (let left = most; left > 0 && this.count > 0 && this.oldest <= until; left--) {
       const { rows, head } = this;
       lease.slot = rows[COLUMNS * head + SLOT]! | 0;
       lease.order = rows[COLUMNS * head + ORDER]!;
       lease.delivery = rows[COLUMNS * head + DELIVERY]! | 0;
       lease.session = this.sessions[head]!;
       this.head = this.place(1);
-      this.size--;
+      this.count--;
       visit(lease);
     }
-    if (this.size === 0 && this.sessions.length > KEPT) this.resize(FIRST);
+    if (this.count === 0 && this.sessions.length > KEPT) this.resize(FIRST);
   }
 
   /** Slots of the session's leases. */
   slotsOf(session: string): number[] {
     const slots: number[] = [];
-    for (let index = 0; index < this.size; index++) {
+    for (let index = 0; index < this.count; index++) {
       const place = this.place(index);
       if (this.sessions[place] === session) slots.push(this.rows[COLUMNS * place + SLOT]!);
     }
@@ -85,7 +89,7 @@ export class LeaseQueue {
   private resize(room: number): void {
     const sessions = new Array<string>(room).fill('');
     const rows = new Float64Array(COLUMNS * room);
-    for (let index = 0; index < this.size; index++) {
+    for (let index = 0; index < this.count; index++) {
       const place = this.place(index);
       sessions[index] = this.sessions[place]!;
       for (let column = 0; column < COLUMNS; column++)

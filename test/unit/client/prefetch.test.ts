@@ -3,7 +3,7 @@ import { Prefetch } from '../../../src/client/prefetch.ts';
 
 test('slow handlers get no more tasks ahead because the clock was set back', () => {
   let now = 3_600_000;
-  const clock = { now: () => now, elapsed: () => now, after: () => ({ cancel() {} }), soon() {} };
+  const clock = { now: () => now, elapsed: () => now, after: () => ({ cancel() {} }), soon() {}, next() {} };
   const prefetch = new Prefetch(10, clock);
   now = 0;
   for (let task = 0; task < 10; task++) prefetch.finishedOne(4096);

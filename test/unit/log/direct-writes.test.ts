@@ -1,62 +1,38 @@
 import { describe, expect, test } from '@jest/globals';
 import { DirectWrites } from '../../../src/log/direct-writes.ts';
+import { VirtualClock } from '../../support/clock.ts';
 
-type Write = [began: number, ended: number, wasDirect: boolean];
+/** A write and how long it takes, or a time without any. In milliseconds. */
+type Step = `${'direct' | 'pooled' | 'idle'} ${number}`;
 
 describe('a write', () => {
-  test.each<[string, Write[], bytes: number, isDirect: boolean]>([
+  test.each<[string, Step[], bytes: number, isDirect: boolean]>([
     ['to an unknown disk goes to the pool', [], 100, false],
-    ['after a quick one is direct', [[0, 0.2, false]], 100, true],
-    ['that is large goes to the pool', [[0, 0.2, false]], 1_000_000, false],
-    ['to a slow disk goes to the pool', [[0, 2, false]], 100, false],
-    [
-      'after a slow direct one goes to the pool',
-      [
-        [0, 0.2, false],
-        [1, 6, true],
-      ],
-      100,
-      false,
-    ],
-    [
-      'is direct again when the disk is quick again',
-      [
-        [0, 5, true],
-        [6, 6.2, false],
-      ],
-      100,
-      true,
-    ],
-    [
-      'soon after the disk has stopped the thread goes to the pool',
-      [
-        [0, 500, true],
-        [59_000, 59_000.2, false],
-      ],
-      100,
-      false,
-    ],
-    [
-      'a minute after that is direct',
-      [
-        [0, 500, true],
-        [61_000, 61_000.2, false],
-      ],
-      100,
-      true,
-    ],
-    [
-      'is direct although one in the pool has waited long for this thread',
-      [
-        [0, 500, false],
-        [501, 501.2, false],
-      ],
-      100,
-      true,
-    ],
-  ])('%s', (_, before, bytes, isDirect) => {
-    const direct = new DirectWrites();
-    for (const write of before) direct.took(...write);
+    ['after a quick one is direct', ['pooled 0.25'], 100, true],
+    ['that is large goes to the pool', ['pooled 0.25'], 1_000_000, false],
+    ['to a slow disk goes to the pool', ['pooled 2'], 100, false],
+    ['after a slow direct one goes to the pool', ['pooled 0.25', 'direct 5'], 100, false],
+    ['is direct again when the disk is quick again', ['direct 5', 'pooled 0.25'], 100, true],
+    ['soon after a stall goes to the pool', ['direct 500', 'idle 59000', 'pooled 0.25'], 100, false],
+    ['a minute after a stall is direct', ['direct 500', 'idle 61000', 'pooled 0.25'], 100, true],
+    ['is direct although one in the pool was late', ['pooled 500', 'pooled 0.25'], 100, true],
+  ])('%s', (_, steps, bytes, isDirect) => {
+    const clock = new VirtualClock();
+    const direct = new DirectWrites(clock);
+    for (const [kind, ms] of steps.map((step) => step.split(' '))) {
+      const ended = kind === 'idle' ? undefined : direct.time(kind === 'direct');
+      clock.advance(Number(ms));
+      ended?.();
+    }
     expect(direct.suits(bytes)).toBe(isDirect);
+  });
+
+  test('after a direct one in the same turn goes to the pool', () => {
+    const clock = new VirtualClock();
+    const direct = new DirectWrites(clock);
+    direct.time(true)();
+    expect(direct.suits(100)).toBe(false);
+    clock.advance(0);
+    expect(direct.suits(100)).toBe(true);
   });
 });

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { DirectWrites } from '../../../src/log/direct-writes.ts';
 import { DiskStorage, hasLog } from '../../../src/log/disk.ts';
 import type { StorageError, StoredFile, WritableFile } from '../../../src/log/storage.ts';
+import { systemClock } from '../../../src/std/system.ts';
 
 /** Turns an operation that answers with an error or a value into a promise. */
 function value<T>(begin: (done: (error: StorageError | undefined, value: T) => void) => void): Promise<T> {
@@ -34,7 +35,7 @@ describe.each([true, false])('DiskStorage (direct writes: %s)', (isDirect) => {
 
   beforeEach(async () => {
     parent = await mkdtemp(join(tmpdir(), 'agenthub-disk-'));
-    const way = Object.assign(new OneWay(), { isDirect });
+    const way = Object.assign(new OneWay(systemClock), { isDirect });
     disk = await DiskStorage.open(join(parent, 'made', 'when', 'needed'), way);
   });
 

@@ -10,6 +10,7 @@ class SetClock implements Clock {
   elapsed = () => this.ms;
   after = () => ({ cancel: () => undefined });
   soon = () => undefined;
+  next = () => undefined;
 }
 
 describe('a histogram', () => {

@@ -77,13 +77,13 @@ describe("the machine's clock", () => {
     expect(await called).toBe(true);
   });
 
-  test('calls the others if one throws, in a process that survives that', () => {
+  test('calls nothing more after an error, unless the process survives it', () => {
     const program = `
       const { systemClock } = await import(${JSON.stringify(import.meta.resolve('../../../src/std/system.ts'))});
       process.on('uncaughtException', ({ message }) => console.log(message));
       systemClock.soon(() => { throw new Error('thrown'); });
       systemClock.soon(() => console.log('called'));`;
-    expect(execFileSync(process.execPath, ['-e', program], { encoding: 'utf8' })).toBe('called\nthrown\n');
+    expect(execFileSync(process.execPath, ['-e', program], { encoding: 'utf8' })).toBe('thrown\ncalled\n');
   });
 });
 
