@@ -20,9 +20,9 @@ export interface Clock {
   /** Calls `run` once, after input that is already waiting has been read. */
   soon(run: () => void): void;
   /**
-   * Called from a callback of {@link soon} or of this, calls `run` in the same turn, after the others; otherwise it is
-   * like `soon`. For steps that pass on finished work, which should not wait for new input. No input is read until a
-   * chain of them has ended.
+   * Calls `run` once, after all that {@link soon} calls in a turn of the event loop: in this turn if the caller is
+   * among them, otherwise in the coming one. For steps that pass on finished work, which should not wait for new input.
+   * No input is read until a chain of them has ended.
    */
   next(run: () => void): void;
 }

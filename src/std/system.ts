@@ -96,7 +96,11 @@ function createTurns(): Pick<Clock, 'soon' | 'next'> {
   const soon = (run: () => void): void => {
     if (coming.push(run) === 1) setImmediate(turn);
   };
-  return { soon, next: (run) => void (current ? current.push(run) : soon(run)) };
+  const next = (run: () => void): void => {
+    if (current) current.push(run);
+    else soon(() => next(run));
+  };
+  return { soon, next };
 }
 
 function startTimer(ms: number, run: () => void): Timer {

@@ -70,11 +70,14 @@ describe("the machine's clock", () => {
     expect(calls).toEqual(['soon', 'next', 'event loop', 'soon again']);
   });
 
-  test('calls what is next also if nothing is due soon, but not at once', async () => {
-    let isLater = false;
-    const called = new Promise((resolve) => systemClock.next(() => resolve(isLater)));
-    isLater = true;
-    expect(await called).toBe(true);
+  test('calls what is next after all that is due soon, also if it was asked first', async () => {
+    const calls: string[] = [];
+    await new Promise<void>((resolve) => {
+      systemClock.next(() => calls.push('next'));
+      systemClock.next(resolve);
+      systemClock.soon(() => calls.push('soon'));
+    });
+    expect(calls).toEqual(['soon', 'next']);
   });
 
   test('calls nothing more after an error, unless the process survives it', () => {
