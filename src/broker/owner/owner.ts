@@ -409,6 +409,8 @@ export class Owner implements Applied {
   }
 
   ending(slot: number): void {
+    // A schedule that gives way to another one ends without a decision, which would have done this.
+    this.agenda.clear(slot);
     this.holders.clear(slot);
   }
 

@@ -86,6 +86,16 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual(['daily', 'daily@2001-09-09T03:00:00Z']);
   });
 
+  test('does not run at its former time after it has changed, wherever it lies now', () => {
+    town.publish(
+      DAILY,
+      ...Array.from({ length: 8 }, (_, index) => ({ to: 'planner', id: `other-${index}` })),
+    );
+    town.publish({ ...DAILY, repeat: { cron: '0 3 * * *', timeZone: 'UTC' } });
+    town.clock.advance(2 * HOUR);
+    expect(ids().filter((id) => id.startsWith('daily'))).toEqual(['daily', 'daily@2001-09-09T03:00:00Z']);
+  });
+
   test('can begin again after it was cancelled, and what is being done is not undone', () => {
     town.publish(DAILY);
     town.clock.advance(HOUR);
