@@ -9,6 +9,7 @@ import { checkRepeat } from '../core/timetable.ts';
 import type { Log } from '../log/log.ts';
 import { backoffFor } from '../log/log.ts';
 import type { Metrics } from '../obs/metrics.ts';
+import { ChurnMap } from '../std/churn-map.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import { HubError, limitReached, toHubError } from '../std/errors.ts';
@@ -158,7 +159,7 @@ export class Ingress {
   private made = 0;
   private readonly idPrefix: string;
   /** What {@link crammed} has found for the current batch, by shard. */
-  private readonly asked = new Map<number, HubError | undefined>();
+  private readonly asked = new ChurnMap<number, HubError | undefined>();
   /** What {@link full} has found for the last mailbox. */
   private last: { mailbox: string; full: HubError | undefined } = { mailbox: '', full: undefined };
   /** Bytes of complete records that the logs have not acknowledged. */

@@ -1,5 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { replyMailbox } from '../core/shard.ts';
+import { ChurnMap } from '../std/churn-map.ts';
 import { backoff } from '../std/backoff.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
@@ -53,11 +54,11 @@ export class Inbox implements Receiver {
   private readonly session: Session;
   private readonly agent: string;
   private readonly isOwn: (taskId: string) => boolean;
-  private readonly expected = new Map<string, readonly Expectation[]>();
+  private readonly expected = new ChurnMap<string, readonly Expectation[]>();
   /** Requests that were answered or given up, by key. */
   private readonly settled = new RecentKeys<Settled>(REMEMBERED);
   private readonly waiting: { readonly delivery: Delivery; readonly result: TaskResult }[] = [];
-  private readonly given = new Map<TaskResult, Delivery>();
+  private readonly given = new ChurnMap<TaskResult, Delivery>();
   private readonly resultReaders = new Set<Channel<TaskResult>>();
   private readonly progressReaders = new Set<ProgressReader>();
   private attachment: Attachment | undefined;

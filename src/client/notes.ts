@@ -1,3 +1,4 @@
+import { ChurnMap } from '../std/churn-map.ts';
 import { LEASE_BYTES } from '../wire/lease.ts';
 import { encodeFrame } from '../wire/client-frame.ts';
 import { span, text } from './checks.ts';
@@ -20,8 +21,8 @@ interface Update {
 export class Notes {
   private readonly outbox: Outbox;
   private readonly logger: Logger;
-  private readonly updates = new Map<Delivery, Update>();
-  private readonly extensions = new Map<Delivery, number>();
+  private readonly updates = new ChurnMap<Delivery, Update>();
+  private readonly extensions = new ChurnMap<Delivery, number>();
 
   /** The largest report, in bytes. */
   taskBytes = Infinity;

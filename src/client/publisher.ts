@@ -1,3 +1,4 @@
+import { ChurnMap } from '../std/churn-map.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
@@ -88,7 +89,7 @@ export class Publisher {
   private readonly random: Random;
   private readonly limits: PublisherLimits;
   private readonly writer = new PublishWriter();
-  private readonly unacknowledged = new Map<number, Batch>();
+  private readonly unacknowledged = new ChurnMap<number, Batch>();
   private readonly retries = new Map<Single, Timer>();
   private bytes = 0;
   private batch = 0;

@@ -1,3 +1,4 @@
+import { ChurnMap } from '../std/churn-map.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { clipped, HubError } from '../std/errors.ts';
 import type { Answer } from '../wire/client-batch.ts';
@@ -37,7 +38,7 @@ export class Settler {
   private readonly clock: Clock;
   private readonly logger: Logger;
   private readonly writer = new SettleWriter();
-  private readonly unacknowledged = new Map<number, Buffer>();
+  private readonly unacknowledged = new ChurnMap<number, Buffer>();
   private batch = 0;
   private opened = false;
   private readonly retries = new Set<Retry>();

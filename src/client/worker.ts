@@ -1,3 +1,4 @@
+import { ChurnMap } from '../std/churn-map.ts';
 import { HubError } from '../std/errors.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { TaskReader } from '../wire/task.ts';
@@ -137,7 +138,7 @@ export class TaskWorker implements Worker, Receiver {
   private begun = 0;
   /** Set while prefetched tasks wait. */
   private stall: Timer | undefined;
-  private readonly jobs = new Map<Delivery, Job>();
+  private readonly jobs = new ChurnMap<Delivery, Job>();
   private readonly end: PromiseWithResolvers<void>;
   private attachment: Attachment | undefined;
   private closing: Promise<void> | undefined;

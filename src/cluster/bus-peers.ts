@@ -1,3 +1,4 @@
+import { ChurnMap } from '../std/churn-map.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
@@ -28,7 +29,7 @@ interface Asked {
 export class BusPeers implements Peers {
   private readonly options: BusPeersOptions;
   private readonly answerers = new Map<string, Answerer>();
-  private readonly asked = new Map<number, Asked>();
+  private readonly asked = new ChurnMap<number, Asked>();
   private readonly heard: readonly Heard[];
   /** Identifies this start of the process, so that answers to a former one are ignored. */
   private readonly start: number;

@@ -1,3 +1,4 @@
+import { NumberMap } from './identity.ts';
 import { indexOf, NONE } from './task-table.ts';
 
 /**
@@ -11,7 +12,7 @@ export class Batches {
   /** The slots of a record's tasks: by index for a `tasks` record, in order of arrival for an `owner` record. */
   private readonly slots: (Uint32Array | number[] | undefined)[] = [];
   /** The `tasks` records by sequence number. */
-  private readonly bySequence = new Map<number, number>();
+  private readonly bySequence = new NumberMap();
   private readonly free: number[] = [];
   /** Records ordered by sequence number. Those without live tasks are skipped when they reach the front. */
   private queue: number[] = [];
@@ -53,7 +54,7 @@ export class Batches {
   /** The slot of the task at that index of the record, or `NONE`. The task may have ended since. */
   slotAt(sequence: number, index: number): number {
     const id = this.bySequence.get(sequence);
-    return id === undefined ? NONE : (this.slots[id]![index] ?? NONE);
+    return id < 0 ? NONE : (this.slots[id]![index] ?? NONE);
   }
 
   /** All slots that were placed in the record. Some may belong to other tasks by now. */

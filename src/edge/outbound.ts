@@ -5,7 +5,8 @@ import { HubError } from '../std/errors.ts';
 import type { Delivery } from '../wire/delivery.ts';
 import { ServerFrameSchema } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { Names } from '../wire/names.ts';
-import { ServerFrameWriter } from '../wire/server-frame.ts';
+import type { ServerFrameWriter } from '../wire/server-frame.ts';
+import type { FramePool } from './frame-pool.ts';
 
 /**
  * A frame is sent when it reaches about this size. While the previous one is still being sent, it may grow to the
@@ -13,8 +14,6 @@ import { ServerFrameWriter } from '../wire/server-frame.ts';
  */
 const FRAME_BYTES = 256 * 1024;
 const LARGEST_FRAME_BYTES = 1024 * 1024;
-/** So much memory may a session keep for its next frame, however small the last ones were. */
-const SMALL_FRAME_BYTES = 16 * 1024;
 
 /** The reason for closing a connection that was replaced by a later one. */
 export const RESUMED = 'the session was resumed by a later connection';
@@ -39,20 +38,21 @@ export class Outbound {
   transport: Transport | undefined;
   private readonly clock: Clock;
   private readonly names: Names;
-  private readonly frame = new ServerFrameWriter();
+  private readonly pool: FramePool;
+  /** The next frame, if there is anything in it. */
+  private frame: ServerFrameWriter | undefined;
   private writable = false;
   private scheduled = false;
-  /** The size of the largest frame since the last call of {@link rest}. */
-  private largest = 0;
 
-  constructor(clock: Clock, names: Names) {
+  constructor(clock: Clock, names: Names, pool: FramePool) {
     this.clock = clock;
     this.names = names;
+    this.pool = pool;
   }
 
   /** Whether there is room for more deliveries. */
   get hasRoom(): boolean {
-    return this.writable && this.frame.length < LARGEST_FRAME_BYTES;
+    return this.writable && (this.frame?.length ?? 0) < LARGEST_FRAME_BYTES;
   }
 
   /**
@@ -60,7 +60,7 @@ export class Outbound {
    * them.
    */
   get unreadBytes(): number {
-    return this.frame.answers;
+    return this.frame?.answers ?? 0;
   }
 
   /** Switches to a new connection. Whatever was not sent on the previous one is dropped. */
@@ -68,7 +68,7 @@ export class Outbound {
     this.transport?.end(new HubError('aborted', RESUMED));
     this.transport = transport;
     this.writable = true;
-    this.frame.clear();
+    this.discard();
   }
 
   disconnect(): void {
@@ -79,8 +79,8 @@ export class Outbound {
   /** Closes the connection. Pending data is sent first, unless the connection is still busy. */
   close(error?: HubError): void {
     const { transport } = this;
-    if (this.writable && !this.frame.empty) transport?.write(this.frame.written());
-    this.frame.clear();
+    if (this.writable && this.frame) transport?.write(this.frame.written());
+    this.discard();
     this.disconnect();
     transport?.end(error);
   }
@@ -91,38 +91,39 @@ export class Outbound {
     this.flush();
   }
 
-  /**
-   * Call this now and then. Gives back the memory of large frames, if those since the last call were much smaller:
-   * there may be thousands of sessions that get a large task once in a while.
-   */
-  rest(): void {
-    if (this.frame.empty) this.frame.clear(Math.max(SMALL_FRAME_BYTES, 4 * this.largest));
-    this.largest = 0;
-  }
-
   /** Adds a message to the next frame, with names as they are known inside its namespace. */
   say(said: MessageInitShape<typeof ServerFrameSchema>): void {
     const { names } = this;
-    this.frame.control(names.isDefault ? said : names.leaving(create(ServerFrameSchema, said)));
+    this.next().control(names.isDefault ? said : names.leaving(create(ServerFrameSchema, said)));
     this.schedule();
   }
 
   /** Acknowledges a batch of tasks that were all accepted. */
   published(batch: number, durability: number): void {
-    this.frame.published(batch, durability);
+    this.next().published(batch, durability);
     this.schedule();
   }
 
   /** Acknowledges a batch of settlements that were all accepted. */
   settled(batch: number): void {
-    this.frame.settled(batch);
+    this.next().settled(batch);
     this.schedule();
   }
 
   deliver(delivery: Delivery): void {
-    this.frame.deliver(delivery);
-    if (this.frame.length > FRAME_BYTES) this.flush();
+    const frame = this.next();
+    frame.deliver(delivery);
+    if (frame.length > FRAME_BYTES) this.flush();
     else this.schedule();
+  }
+
+  private next(): ServerFrameWriter {
+    return (this.frame ??= this.pool.take());
+  }
+
+  private discard(): void {
+    if (this.frame) this.pool.give(this.frame);
+    this.frame = undefined;
   }
 
   private schedule(): void {
@@ -135,9 +136,8 @@ export class Outbound {
   }
 
   private flush(): void {
-    if (!this.transport || this.transport.busy || this.frame.empty || !this.writable) return;
-    this.largest = Math.max(this.largest, this.frame.length);
+    if (!this.transport || this.transport.busy || !this.frame || !this.writable) return;
     this.writable = this.transport.write(this.frame.written());
-    this.frame.clear();
+    this.discard();
   }
 }

@@ -1,6 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../broker/broker.ts';
 import { Ticket } from '../broker/ticket.ts';
+import { ChurnMap } from '../std/churn-map.ts';
 import type { Clock } from '../std/clock.ts';
 import type { Ranges } from '../wire/client-frame.ts';
 import type { AssignedId, Recipients } from '../wire/gen/agenthub/v1/session_pb.ts';
@@ -39,7 +40,7 @@ interface Waiting {
 export class SessionPublishes {
   private readonly options: SessionPublishesOptions;
   /** Unacknowledged batches, in the order in which they came. */
-  private readonly waiting = new Map<number, Waiting>();
+  private readonly waiting = new ChurnMap<number, Waiting>();
   private taken = 0;
   /** What has to wait for the batches before this place. */
   private readonly followers: { readonly place: number; readonly act: () => void }[] = [];

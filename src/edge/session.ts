@@ -27,6 +27,7 @@ import type { Admission } from './calls.ts';
 import { Clearance } from './clearance.ts';
 import { durabilityOf } from './durability.ts';
 import { refusalOf } from './faults.ts';
+import type { FramePool } from './frame-pool.ts';
 import type { LeaseSeal } from './lease-seal.ts';
 import type { Transport } from './outbound.ts';
 import { Outbound, RESUMED } from './outbound.ts';
@@ -65,6 +66,8 @@ export interface SessionOptions {
   readonly seal: LeaseSeal;
   /** The limits of its principal. Absent if principals have none of their own. */
   readonly principals: Principals | undefined;
+  /** Shared by all sessions. */
+  readonly frames: FramePool;
   readonly broker: Broker;
   readonly clock: Clock;
   readonly settings: SessionSettings;
@@ -121,7 +124,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     this.client = options.client;
     this.startedAt = clock.now();
     this.tenant = tenant;
-    const outbound = (this.outbound = new Outbound(clock, tenant.names));
+    const outbound = (this.outbound = new Outbound(clock, tenant.names, options.frames));
     const clearance = (this.clearance = new Clearance(options.admission, settings.graceMs));
     const attachments = (this.attachments = new Attachments(broker, this, settings, () => {
       principals?.host(clearance.admission);
@@ -269,6 +272,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
   drained(): void {
     this.outbound.drained();
     this.broker.relay.pause(this.session, false);
+    if (this.starving.size === 0) return;
     const starving = [...this.starving];
     this.starving.clear();
     for (const number of starving) {
@@ -311,7 +315,6 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     if (now - this.heardAt > timeoutMs && this.checks * heartbeatMs > timeoutMs)
       this.close(new HubError('deadline', 'no heartbeat was heard in time; reconnect'));
     if (this.connected) this.clearance.check(now, this);
-    this.outbound.rest();
   }
 
   rejudge(): void {

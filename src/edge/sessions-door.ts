@@ -11,6 +11,7 @@ import { ClientFrameSchema } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { Admission } from './calls.ts';
 import type { FairShare } from '../broker/fair-share.ts';
 import { noRoom, notReady } from './entry.ts';
+import { FramePool } from './frame-pool.ts';
 import { LeaseSeal } from './lease-seal.ts';
 import type { Principals } from './principals.ts';
 import type { Transport } from './outbound.ts';
@@ -67,6 +68,7 @@ export interface Connection {
 export class SessionsDoor {
   private readonly options: SessionsDoorOptions;
   private readonly tenants: Tenants;
+  private readonly frames = new FramePool();
   private toldAt = -Infinity;
 
   constructor(options: SessionsDoorOptions) {
@@ -201,6 +203,7 @@ export class SessionsDoor {
       admission,
       seal: new LeaseSeal(broker.log.generation, id),
       cancel: (call, by, done) => finder.cancel(call, by, done),
+      frames: this.frames,
       broker,
       clock,
     });

@@ -298,7 +298,8 @@ export class ServerCall<Request = unknown, Response = unknown>
         const held = this.#reader.heldBytes;
         at = this.#reader.next(bytes, at, end);
         if (this.#reader.heldBytes !== held) this.#hold(this.#reader.heldBytes - held);
-        if (this.#reader.message) this.#receive(this.#reader.message);
+        const message = this.#reader.take();
+        if (message) this.#receive(message);
       }
     } catch (error) {
       this.#failWith(error);

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { ChurnMap } from '../std/churn-map.ts';
 import type { Clock } from '../std/clock.ts';
 import { HeaderDecoder } from './header-decoder.ts';
 import {
@@ -71,7 +72,7 @@ export type Open = (stream: Stream, headers: readonly string[]) => Receiver;
  */
 export class Connection implements Carrier {
   readonly socket: Socket;
-  readonly streams = new Map<number, Stream>();
+  readonly streams = new ChurnMap<number, Stream>();
   readonly startedAt: number;
   /** Whether the client has sent the frames with which every HTTP/2 client begins. */
   greeted = false;
@@ -104,9 +105,9 @@ export class Connection implements Carrier {
   #counted = 0;
   /** The streams that wait for the connection. Those that wait for their own window are not among them. */
   readonly #blocked = new Set<Stream>();
-  #out: Buffer[] = [];
+  readonly #out: Buffer[] = [];
   #outBytes = 0;
-  #taken: (() => void)[] = [];
+  readonly #taken: (() => void)[] = [];
   #heardAt: number;
   #pingedAt: number | undefined;
   /** Since when there are no calls. */
@@ -244,12 +245,12 @@ export class Connection implements Carrier {
 
   readonly #flush = (): void => {
     const { socket } = this;
-    const [out, bytes, taken] = [this.#out, this.#outBytes, this.#taken];
-    if (out.length === 0) return;
-    this.#out = [];
+    if (this.#out.length === 0) return;
+    // Emptied, not replaced: an array that has waited long is old, and would keep its frames until a full collection.
+    const out = this.#out.splice(0);
+    const bytes = this.#outBytes;
     this.#outBytes = 0;
-    const written = taken.length === 0 ? undefined : tell(taken);
-    if (written) this.#taken = [];
+    const written = this.#taken.length === 0 ? undefined : tell(this.#taken.splice(0));
     if (socket.destroyed || socket.writableEnded) return;
     let parts = out;
     if (out.length > 1 && bytes <= JOINED_BYTES) parts = [Buffer.concat(out, bytes)];

@@ -10,8 +10,7 @@ const NOTHING = Buffer.alloc(0);
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md, "Length-Prefixed-Message").
  */
 export class MessageReader {
-  /** The message that the last call of {@link next} has completed. */
-  message: Buffer | undefined;
+  #message: Buffer | undefined;
   readonly #most: number;
   /** A prefix that did not come in one piece. */
   #prefix = NOTHING;
@@ -42,17 +41,23 @@ export class MessageReader {
    * @throws HubError `exhausted` if the message is too large, `invalid` if it is compressed.
    */
   next(bytes: Buffer, at: number, end: number): number {
-    this.message = undefined;
     if (this.#prefixed === 0 && end - at >= PREFIX_BYTES) {
       const start = at + PREFIX_BYTES;
       const length = this.#check(bytes, at);
       if (end - start >= length) {
         // The bytes are part of something larger, which would stay in memory with the message.
-        this.message = Buffer.from(bytes.subarray(start, start + length));
+        this.#message = Buffer.from(bytes.subarray(start, start + length));
         return start + length;
       }
     }
     return this.#collect(bytes, at, end);
+  }
+
+  /** Returns the message that {@link next} has completed, if any, and forgets it: the next one may be long in coming. */
+  take(): Buffer | undefined {
+    const message = this.#message;
+    this.#message = undefined;
+    return message;
   }
 
   #check(prefix: Buffer, at: number): number {
@@ -78,6 +83,7 @@ export class MessageReader {
       this.#prefixed += size;
       if (this.#prefixed < PREFIX_BYTES) return at;
       this.#length = this.#check(this.#prefix, 0);
+      this.#prefix = NOTHING;
       this.#body = Buffer.allocUnsafe(Math.min(this.#length, FIRST_BYTES));
     }
     const size = Math.min(this.#length - this.#filled, end - at);
@@ -90,7 +96,7 @@ export class MessageReader {
     bytes.copy(this.#body, this.#filled, at, at + size);
     this.#filled = filled;
     if (filled === this.#length) {
-      this.message = this.#body;
+      this.#message = this.#body;
       this.#body = NOTHING;
       this.#prefixed = this.#filled = 0;
     }

@@ -1,5 +1,6 @@
 import type { JetStreamManager, Msg, NatsConnection } from 'nats';
 import { createInbox, headers } from 'nats';
+import { ChurnMap } from '../std/churn-map.ts';
 import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import { API, apiCode, natsFault } from '../nats/faults.ts';
@@ -43,7 +44,7 @@ export class Appender {
   private readonly jsm: JetStreamManager;
   private readonly clock: Clock;
   private readonly inbox: string;
-  private readonly pending = new Map<string, Pending>();
+  private readonly pending = new ChurnMap<string, Pending>();
   private sent = 0;
   private whenIdle: (() => void)[] = [];
 

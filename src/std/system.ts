@@ -41,6 +41,9 @@ export function tuneV8(): void {
   // allocated, even if they are long gone: more than once a second, which doubles the 99th percentile of task latency
   // (https://github.com/nodejs/node/issues/61967).
   setFlagsFromString('--external-memory-accounted-in-global-limit');
+  // When many objects from one place in the code survive, as in a burst or a backlog, V8 makes all later ones old at once.
+  // Then they keep what they point to, such as whole records, until a full collection.
+  setFlagsFromString('--no-allocation-site-pretenuring');
   // A task passes through many small functions. By default, the compiler inlines only 920 bytes of them into one.
   setFlagsFromString('--max-inlined-bytecode-size-cumulative=3000');
 }

@@ -24,6 +24,11 @@ export class ByteWriter {
     this.data = new DataView(this.buffer.buffer, this.buffer.byteOffset, size);
   }
 
+  /** The size of its buffer, in bytes. */
+  get capacity(): number {
+    return this.buffer.length;
+  }
+
   /** Makes room for `bytes` more. */
   private room(bytes: number): void {
     const needed = this.length + bytes;
@@ -218,7 +223,7 @@ export class ByteWriter {
   /** Empties the writer. If its buffer has more than `most` bytes, their memory is given back. */
   clear(most = KEPT): void {
     this.length = 0;
-    if (this.buffer.length <= most) return;
+    if (this.buffer.length <= Math.max(most, INITIAL)) return;
     this.buffer = Buffer.allocUnsafeSlow(INITIAL);
     this.data = new DataView(this.buffer.buffer, this.buffer.byteOffset, INITIAL);
   }

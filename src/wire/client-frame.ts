@@ -140,6 +140,9 @@ export class ClientFrameReader {
           control(frame.field, bytes.subarray(frame.start, frame.stop), visitor);
       }
     }
+    // Each connection has a reader.
+    frame.close();
+    this.inner.close();
   }
 
   private publish(bytes: Uint8Array, start: number, end: number, visitor: ClientFrameVisitor): void {

@@ -35,6 +35,11 @@ export class Scanner {
     this.end = end;
   }
 
+  /** Lets go of the message, so that its memory is not kept until the next one. */
+  close(): void {
+    this.open(NOTHING, 0, 0);
+  }
+
   /** Moves to the next field. Returns false at the end of the message. */
   next(): boolean {
     if (this.at >= this.end) return false;

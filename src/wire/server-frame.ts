@@ -22,12 +22,13 @@ export class ServerFrameWriter {
   /** The size of all deliveries, in bytes. */
   private delivered = 0;
 
-  get empty(): boolean {
-    return this.writer.length === 0;
-  }
-
   get length(): number {
     return this.writer.length;
+  }
+
+  /** The memory that it has, in bytes. */
+  get capacity(): number {
+    return this.writer.capacity;
   }
 
   /** The part of {@link length} that is not deliveries. */

@@ -31,7 +31,7 @@ export const RECORD_BYTES = 256 * 1024;
 /** Collects tasks for a shard into one record. */
 export class TasksRecordWriter {
   private readonly writer = new ByteWriter(64 * 1024);
-  private readonly names = new Map<string, number>();
+  private names = new Map<string, number>();
   private groups: { source: number; first: number; count: number; number: number }[] = [];
   /** The number of entries so far. */
   count = 0;
@@ -103,7 +103,8 @@ export class TasksRecordWriter {
   }
 
   private reset(): void {
-    this.names.clear();
+    // Not cleared, see `ChurnMap`.
+    this.names = new Map();
     this.groups = [];
     this.count = 0;
     this.writer.u8(TASKS);

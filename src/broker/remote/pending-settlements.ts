@@ -1,3 +1,4 @@
+import { ChurnMap } from '../../std/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Relayed } from './relayed.ts';
@@ -26,7 +27,7 @@ export interface Settler {
 export class PendingSettlements {
   private readonly clock: Clock;
   private readonly ownerOf: (shard: number) => Settler | undefined;
-  private readonly pending = new Map<number, PendingSettlement>();
+  private readonly pending = new ChurnMap<number, PendingSettlement>();
 
   /** `ownerOf` returns whom to ask about a shard, if there is anybody. */
   constructor(clock: Clock, ownerOf: (shard: number) => Settler | undefined) {

@@ -1,3 +1,4 @@
+import { ChurnMap } from '../../std/churn-map.ts';
 import type { LeaseName } from '../../wire/lease.ts';
 import { nameOf } from '../../wire/lease.ts';
 import type { Seat } from '../seat.ts';
@@ -20,7 +21,7 @@ interface Held extends LeaseName {
 export class RelayedLeases {
   private readonly arrivals: Arrivals;
   /** By shard and order. */
-  private readonly held = new Map<number, Map<number, Held>>();
+  private readonly held = new Map<number, ChurnMap<number, Held>>();
   /** What the client says it holds, by shard, until an owner has heard of it. */
   private readonly claimed = new Map<number, readonly LeaseName[]>();
   /** The latest calls that told owners what the session holds, by shard, until they answer. See {@link isFenced}. */
@@ -33,7 +34,7 @@ export class RelayedLeases {
   /** Adds a lease that has arrived, through this seat if it is known. */
   add(lease: LeaseName, seat: Seat | undefined): void {
     let leases = this.held.get(lease.shard);
-    if (!leases) this.held.set(lease.shard, (leases = new Map<number, Held>()));
+    if (!leases) this.held.set(lease.shard, (leases = new ChurnMap<number, Held>()));
     const { shard, order, tag, delivery, epoch, slot } = lease;
     leases.set(order, { shard, order, tag, delivery, epoch, slot, number: this.arrivals.count++, seat });
     if (seat) seat.relayed++;
@@ -68,7 +69,7 @@ export class RelayedLeases {
 
   /** The leases in the shard that have arrived, and those that only the client has named. */
   with(shard: number): LeaseName[] {
-    const held = this.held.get(shard) ?? new Map<number, Held>();
+    const held = this.held.get(shard) ?? new ChurnMap<number, Held>();
     const claimed = this.claimed.get(shard) ?? [];
     return [...[...held.values()].map(nameOf), ...claimed.filter(({ order }) => !held.has(order))];
   }
@@ -93,7 +94,7 @@ export class RelayedLeases {
     listed: readonly LeaseName[],
     before: number,
   ): { stale: LeaseName[]; missed: LeaseName[] } {
-    const held = this.held.get(shard) ?? new Map<number, Held>();
+    const held = this.held.get(shard) ?? new ChurnMap<number, Held>();
     const orders = new Set(listed.map(({ order }) => order));
     return {
       stale: listed.filter(({ order }) => !held.has(order)),

@@ -1,5 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import type { Link } from '../../cluster/link.ts';
+import { ChurnMap } from '../../std/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { SettlementScan } from '../../wire/client-frame.ts';
@@ -41,7 +42,7 @@ export class RemoteEdge implements EdgeVisitor {
   private readonly scan = new SettlementScan();
   private readonly lease = new Lease();
   /** Accepted settlements in the message that is being read, by owner. They are answered when the log has them. */
-  private readonly accepted = new Map<Owner, number[]>();
+  private readonly accepted = new ChurnMap<Owner, number[]>();
   /** When that message came. */
   private now = 0;
 

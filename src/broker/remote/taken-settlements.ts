@@ -1,4 +1,5 @@
 import type { Epoch } from '../../core/shard-state.ts';
+import { ChurnMap } from '../../std/churn-map.ts';
 import { RecentKeys } from '../../std/recent-keys.ts';
 
 /** Number of answered settlements that are remembered. There are never as many whose answers are on their way. */
@@ -16,7 +17,7 @@ export interface Taken {
 /** The settlements that owners here have accepted from an edge, by call. It repeats those whose answers were lost. */
 export class TakenSettlements {
   /** Those that the log does not have yet. There can be any number while it does not answer. */
-  private readonly open = new Map<number, Taken>();
+  private readonly open = new ChurnMap<number, Taken>();
   private readonly answered = new RecentKeys<Taken>(ANSWERED);
 
   get(call: number): Taken | undefined {

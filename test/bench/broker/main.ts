@@ -29,6 +29,8 @@ const calls = {
       console.error('the broker has failed:', error);
       process.exit(1);
     });
+    // A broker that has run for a while has had a full collection, which changes what the later ones cost.
+    globalThis.gc?.();
     startedWith = { ...flags, 'grpc-port': String(hub.grpcPort) };
     return { grpc: hub.grpcPort, http: hub.httpPort };
   },

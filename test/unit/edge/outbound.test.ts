@@ -1,43 +1,74 @@
 import { expect, test } from '@jest/globals';
+import { FramePool } from '../../../src/edge/frame-pool.ts';
 import { Outbound } from '../../../src/edge/outbound.ts';
 import { Delivery } from '../../../src/wire/delivery.ts';
 import { Names } from '../../../src/wire/names.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
-/** A connected session. `deliver` tells how much memory the frame for a task of that size lies in. */
-function open() {
+/** Connected sessions that share a pool. Each notes the frames that it has sent, and the memory that they lay in. */
+function open(count: number) {
   const clock = new VirtualClock();
-  const outbound = new Outbound(clock, Names.of(''));
-  let memory = 0;
-  outbound.connect({
-    peer: 'test',
-    busy: false,
-    write: (frame) => {
-      memory = frame.buffer.byteLength;
-      return true;
-    },
-    end() {},
+  const pool = new FramePool();
+  const sessions = Array.from({ length: count }, () => {
+    const outbound = new Outbound(clock, Names.of(''), pool);
+    const sent: { readonly text: string; readonly memory: ArrayBufferLike }[] = [];
+    const transport = {
+      peer: 'test',
+      busy: false,
+      write: (frame: Buffer) => sent.push({ text: frame.toString('latin1'), memory: frame.buffer }) > 0,
+      end() {},
+    };
+    outbound.connect(transport);
+    const deliver = (text: string): void =>
+      outbound.deliver(Object.assign(new Delivery(), { bytes: Buffer.from(text), end: text.length }));
+    return { outbound, transport, sent, deliver };
   });
-  const deliver = (bytes: number): number => {
-    outbound.deliver(Object.assign(new Delivery(), { bytes: Buffer.alloc(bytes), end: bytes }));
-    clock.advance(1);
-    return memory;
-  };
-  return { outbound, deliver };
+  return { sessions, turn: () => clock.advance(1) };
 }
 
-test('a session does not keep the memory that a very large task took', () => {
-  const { deliver } = open();
-  expect(deliver(4_000_000)).toBeGreaterThan(4_000_000);
-  expect(deliver(10)).toBeLessThan(10_000);
+test('sessions that send one after the other use the same memory', () => {
+  const { sessions, turn } = open(50);
+  for (const { deliver } of sessions) {
+    deliver('x'.repeat(200_000));
+    turn();
+  }
+  expect(new Set(sessions.map(({ sent }) => sent[0]!.memory)).size).toBe(1);
 });
 
-test('a session keeps what its frames need, until they have been small for a while', () => {
-  const { outbound, deliver } = open();
-  const large = deliver(200_000);
-  expect(deliver(10)).toBe(large);
-  outbound.rest();
-  expect(deliver(10)).toBe(large);
-  outbound.rest();
-  expect(deliver(10)).toBeLessThan(10_000);
+test('the memory that a very large task took is not kept', () => {
+  const { sessions, turn } = open(1);
+  const { deliver, sent } = sessions[0]!;
+  for (const bytes of [4_000_000, 10]) {
+    deliver('x'.repeat(bytes));
+    turn();
+  }
+  expect(sent[0]!.memory.byteLength).toBeGreaterThan(4_000_000);
+  expect(sent[1]!.memory.byteLength).toBeLessThan(10_000);
+});
+
+test('when many sessions have sent large frames at once, little of their memory is kept', () => {
+  const { sessions, turn } = open(200);
+  for (const bytes of [200_000, 10]) {
+    for (const { deliver } of sessions) deliver('x'.repeat(bytes));
+    turn();
+  }
+  const kept = sessions.reduce((sum, { sent }) => sum + sent[1]!.memory.byteLength, 0);
+  expect(kept).toBeLessThan(10_000_000);
+});
+
+test("a frame that waits for its connection stays the session's own, and one that is dropped reaches nobody", () => {
+  const { sessions, turn } = open(3);
+  const [slow, gone, quick] = [sessions[0]!, sessions[1]!, sessions[2]!];
+  slow.transport.busy = gone.transport.busy = true;
+  slow.deliver('for slow');
+  gone.deliver('for gone');
+  turn();
+  gone.outbound.disconnect();
+  gone.outbound.close();
+  quick.deliver('for quick');
+  turn();
+  slow.transport.busy = false;
+  slow.outbound.drained();
+  const heard = sessions.map(({ sent }) => sent.flatMap(({ text }) => text.match(/for [a-z]+/g)));
+  expect(heard).toEqual([['for slow'], [], ['for quick']]);
 });

@@ -18,7 +18,8 @@ test('messages arrive as they were sent, however their bytes are cut', () => {
           const end = Math.min(bytes.length, start + cut);
           while (start < end) {
             start = reader.next(bytes, start, end);
-            if (reader.message) read.push(reader.message);
+            const message = reader.take();
+            if (message) read.push(message);
           }
           expect(reader.heldBytes).toBeLessThanOrEqual(200_000);
         }
@@ -34,7 +35,14 @@ test('what is announced takes no memory before it comes', () => {
   const begun = grpcMessage(Buffer.alloc(10), { length: 2 ** 29 });
   expect(reader.next(begun, 0, begun.length)).toBe(begun.length);
   expect(reader.heldBytes).toBeLessThan(100_000);
-  expect(reader).toMatchObject({ isWithin: true, message: undefined });
+  expect([reader.isWithin, reader.take()]).toEqual([true, undefined]);
+});
+
+test('a message that was taken is not kept', () => {
+  const reader = new MessageReader(100);
+  const bytes = grpcMessage(Buffer.from('once'));
+  reader.next(bytes, 0, bytes.length);
+  expect([reader.take()?.toString(), reader.take()]).toEqual(['once', undefined]);
 });
 
 test.each([

@@ -79,7 +79,8 @@ async function succeeds(session: ClientHttp2Session, one: Plan): Promise<boolean
   stream.on('data', (chunk: Buffer) => {
     for (let at = 0; at < chunk.length;) {
       at = reader.next(chunk, at, chunk.length);
-      if (reader.message) read.push(reader.message);
+      const message = reader.take();
+      if (message) read.push(message);
     }
     passed();
     if (parts % rest !== 0) return;

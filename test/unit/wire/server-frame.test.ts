@@ -108,7 +108,7 @@ describe('a frame of the broker', () => {
         expect(frame.publishAck).toEqual([create(PublishAckSchema, { batch: BigInt(batch), durability: 4 })]);
         expect(frame.settleAck).toEqual([create(SettleAckSchema, { batch: BigInt(batch) })]);
         expect(frame.listInFlight).toBe(true);
-        expect(writer.empty).toBe(true);
+        expect(writer.length).toBe(0);
       }),
     );
   });
