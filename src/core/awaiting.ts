@@ -1,3 +1,4 @@
+import { ChurnMap } from '../std/churn-map.ts';
 import { namespaceOf } from './namespace.ts';
 
 /** A task that was written to a subscriber without acknowledgements. */
@@ -48,7 +49,7 @@ const DEAD = 1024;
  * mailboxes.
  */
 export class Awaiting {
-  private readonly tasks = new Map<string, Entry>();
+  private readonly tasks = new ChurnMap<string, Entry>();
   private readonly shares = new Map<string, Share>();
   private readonly capacity: number;
   private readonly longest: number;

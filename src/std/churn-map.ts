@@ -1,6 +1,8 @@
 /** The entries move to a new Map after this many deletions for each of them, and at least after so many in all. */
 const PER_ENTRY = 8;
 const LEAST = 64;
+/** No more entries than this are moved, which takes a millisecond. So many grow old anyway. */
+const MOST = 10_000;
 
 /**
  * A Map that lives long, for entries that come and go all the time, such as calls that wait for their answers.
@@ -66,7 +68,7 @@ export class ChurnMap<Key, Value> {
   }
 
   private move(): void {
-    if (this.visitors > 0) return;
+    if (this.visitors > 0 || this.map.size > MOST) return;
     this.map = new Map(this.map);
     this.deleted = 0;
   }
