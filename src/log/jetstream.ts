@@ -43,7 +43,7 @@ const LOOK_MS = 250;
 const REFRESH_MS = 1000;
 const PURGE_RETRY_MS = 1000;
 /** How much is removed from a stream at a time, and how long it then has for appends. */
-const PURGE_BYTES = 8 * 2 ** 20;
+const PURGE_BYTES = 16 * 2 ** 20;
 const PURGE_PAUSE_MS = 20;
 /**
  * Limits the replays in progress: a large one and a few small ones. By default, a server closes a connection when 64
