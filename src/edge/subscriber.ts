@@ -263,9 +263,8 @@ export class Subscriber implements EdgeSession {
   private write(): void {
     const { call, clock } = this.options;
     if (!this.open || this.waiting.length === 0) return;
-    const messages = this.waiting;
+    const messages = this.waiting.splice(0);
     const since = clock.now();
-    this.waiting = [];
     this.waitingBytes = 0;
     this.writing = messages.length;
     this.writingSince = since;

@@ -44,7 +44,7 @@ export class Appender {
   private readonly jsm: JetStreamManager;
   private readonly clock: Clock;
   private readonly inbox: string;
-  private readonly pending = new ChurnMap<string, Pending>();
+  private readonly pending = new ChurnMap<number, Pending>();
   private sent = 0;
   private whenIdle: (() => void)[] = [];
 
@@ -67,7 +67,7 @@ export class Appender {
       this.clock.soon(() => done(undecided('NATS is not connected'), 0));
       return;
     }
-    const token = (++this.sent).toString(36);
+    const token = ++this.sent;
     const pending = { stream, append, done, sentAt: this.clock.now(), waitMs: UNDECIDED_MS };
     this.pending.set(token, pending);
     this.send(token, pending);
@@ -121,7 +121,7 @@ export class Appender {
     }
   }
 
-  private send(token: string, { stream, append }: Pending): void {
+  private send(token: number, { stream, append }: Pending): void {
     const head = headers();
     head.set('Nats-Msg-Id', append.id);
     if (append.expectedOwner !== undefined) {
@@ -136,7 +136,7 @@ export class Appender {
   }
 
   private answer(message: Msg): void {
-    const token = message.subject.slice(this.inbox.length + 1);
+    const token = Number(message.subject.slice(this.inbox.length + 1));
     const pending = this.pending.get(token);
     // The append was given up, so its answer no longer matters. A retry gets its own.
     if (pending === undefined) return;
@@ -162,7 +162,7 @@ export class Appender {
    * The stream refused the append after comparing. It may still be stored, if the answer to an earlier attempt was
    * lost.
    */
-  private async confirm(token: string, { stream, append }: Pending): Promise<void> {
+  private async confirm(token: number, { stream, append }: Pending): Promise<void> {
     try {
       const last = await this.jsm.streams.getMessage(stream.name, { last_by_subj: stream.subjects.owner });
       if (last.header.get('Nats-Msg-Id') === append.id) return this.settle(token, undefined, last.seq);
@@ -183,7 +183,7 @@ export class Appender {
     );
   }
 
-  private settle(token: string, error: HubError | undefined, sequence: number): void {
+  private settle(token: number, error: HubError | undefined, sequence: number): void {
     const pending = this.pending.get(token);
     if (pending === undefined) return;
     this.pending.delete(token);

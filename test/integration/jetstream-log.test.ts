@@ -420,18 +420,18 @@ describe('what NATS holds', () => {
   test('truncation removes a little at a time, so that no append has to wait for all of it', async () => {
     const server = await serve();
     const log = await open(server, { prefix: 'cut' });
-    for (let i = 0; i < 10; i++) await append(log, 0, tasks('x'.repeat(3 * 2 ** 20)));
+    for (let i = 0; i < 20; i++) await append(log, 0, tasks('x'.repeat(3 * 2 ** 20)));
     await append(log, 0, owner('last'));
     const nats = await connect({ servers: server.url });
     const requests = nats.subscribe('$JS.API.STREAM.PURGE.cut-0');
     await nats.flush();
-    log.truncate(0, 11);
+    log.truncate(0, 21);
     const steps: number[] = [];
     for await (const request of requests) {
       steps.push(request.json<{ seq: number }>().seq);
-      if (steps.at(-1) === 11) break;
+      if (steps.at(-1) === 21) break;
     }
-    expect(steps).toEqual([4, 7, 10, 11]);
+    expect(steps).toEqual([7, 13, 19, 21]);
     await nats.close();
   });
 

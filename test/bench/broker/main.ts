@@ -40,6 +40,13 @@ const calls = {
     await calls.start(startedWith);
   },
   usage: (options: { readonly collect: boolean }) => probe.read(options),
+  /** The objects and buffers that only a full collection could free, in bytes. */
+  oldBytes(): number {
+    // Buffers are freed by another thread, which the next collection waits for.
+    for (let round = 0; round < 3; round++) globalThis.gc?.({ type: 'minor' });
+    const { heapUsed, arrayBuffers } = process.memoryUsage();
+    return heapUsed + arrayBuffers;
+  },
   /** Which of these mailboxes the broker owns. */
   owned: (mailboxes: readonly string[]): string[] =>
     mailboxes.filter((mailbox) => hub?.broker.ownerOf(mailbox) !== undefined),

@@ -1,0 +1,33 @@
+import { tmpdir } from 'node:os';
+import { expect, test } from '@jest/globals';
+import { agents, usual } from '../bench/load/shapes.ts';
+import { withNats } from '../bench/nats.ts';
+import { Rig } from '../bench/rig.ts';
+
+const rig = new Rig({ quick: true, folder: tmpdir(), profile: undefined, match: '', tell() {} });
+
+// Otherwise there is a full collection every few seconds. One Map or array in the wrong place is enough, see `ChurnMap`.
+test('of the tasks that pass through a broker on NATS, next to nothing reaches the old generation', async () => {
+  await withNats(({ url }) =>
+    rig.broker({ 'data-log': 'jetstream', 'nats-servers': url }, ({ child, port }) =>
+      rig.load(async (load) => {
+        const shape = { ...usual(agents(16)), port, outstanding: 64, warmMs: 0, measureMs: 1000 };
+        let turns = 0;
+        const pass = async (least: number): Promise<number> => {
+          let tasks = 0;
+          while (tasks < least)
+            tasks += (await load.ask('nativeLoad', { ...shape, first: 1e8 * ++turns })).tasks;
+          return tasks;
+        };
+        // Until the shards remember as many ids as they ever will.
+        await pass(1_200_000);
+        await child.ask('usage', { collect: true });
+        const before = await child.ask('oldBytes', undefined);
+        const tasks = await pass(500_000);
+        const after = await child.ask('oldBytes', undefined);
+        // Its record alone has 200 bytes for each.
+        expect((after - before) / tasks).toBeLessThan(100);
+      }),
+    ),
+  );
+}, 180_000);
