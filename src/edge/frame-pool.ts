@@ -1,9 +1,6 @@
 import { ServerFrameWriter } from '../wire/server-frame.ts';
 
-/** The most writers that wait to be used again. */
-const WRITERS = 1024;
-/** Writers go back to their first size rather than keep more than this: each of them, and all together. */
-const WRITER_BYTES = 1024 * 1024;
+/** The most memory of the writers that wait to be used again, in bytes. */
 const BYTES = 8 * 1024 * 1024;
 
 /**
@@ -22,11 +19,11 @@ export class FramePool {
     return writer;
   }
 
-  /** Takes a writer back, and discards what is in it. */
+  /** Takes a writer back, and discards what is in it. If there is no room, those go that have waited longest. */
   give(writer: ServerFrameWriter): void {
-    if (this.spare.length === WRITERS) return;
-    writer.clear(Math.min(WRITER_BYTES, BYTES - this.bytes));
+    writer.clear();
     this.bytes += writer.capacity;
     this.spare.push(writer);
+    while (this.bytes > BYTES) this.bytes -= this.spare.shift()!.capacity;
   }
 }

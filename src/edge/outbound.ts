@@ -79,7 +79,7 @@ export class Outbound {
   /** Closes the connection. Pending data is sent first, unless the connection is still busy. */
   close(error?: HubError): void {
     const { transport } = this;
-    if (this.writable && this.frame) transport?.write(this.frame.written());
+    if (this.writable && this.frame?.length) transport?.write(this.frame.written());
     this.discard();
     this.disconnect();
     transport?.end(error);
@@ -89,6 +89,11 @@ export class Outbound {
   drained(): void {
     this.writable = true;
     this.flush();
+  }
+
+  /** Call this now and then. A few bytes that wait for a stalled or lost client must not keep a large writer. */
+  rest(): void {
+    this.frame?.trim();
   }
 
   /** Adds a message to the next frame, with names as they are known inside its namespace. */
@@ -136,7 +141,7 @@ export class Outbound {
   }
 
   private flush(): void {
-    if (!this.transport || this.transport.busy || !this.frame || !this.writable) return;
+    if (!this.transport || this.transport.busy || !this.frame?.length || !this.writable) return;
     this.writable = this.transport.write(this.frame.written());
     this.discard();
   }

@@ -315,6 +315,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     if (now - this.heardAt > timeoutMs && this.checks * heartbeatMs > timeoutMs)
       this.close(new HubError('deadline', 'no heartbeat was heard in time; reconnect'));
     if (this.connected) this.clearance.check(now, this);
+    this.outbound.rest();
   }
 
   rejudge(): void {

@@ -41,8 +41,8 @@ export class ChurnMap<Key, Value> {
   }
 
   clear(): void {
-    this.map.clear();
-    this.move();
+    if (this.visitors > 0) this.map.clear();
+    else if (this.map.size > 0) this.map = new Map();
   }
 
   keys(): Generator<Key, undefined> {

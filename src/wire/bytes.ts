@@ -32,11 +32,14 @@ export class ByteWriter {
   /** Makes room for `bytes` more. */
   private room(bytes: number): void {
     const needed = this.length + bytes;
-    if (needed <= this.buffer.length) return;
-    const larger = Buffer.allocUnsafeSlow(Math.max(needed, this.buffer.length * 2));
-    this.buffer.copy(larger, 0, 0, this.length);
-    this.buffer = larger;
-    this.data = new DataView(larger.buffer, larger.byteOffset, larger.length);
+    if (needed > this.buffer.length) this.resize(Math.max(needed, this.buffer.length * 2));
+  }
+
+  private resize(size: number): void {
+    const other = Buffer.allocUnsafeSlow(size);
+    this.buffer.copy(other, 0, 0, this.length);
+    this.buffer = other;
+    this.data = new DataView(other.buffer, other.byteOffset, size);
   }
 
   /** Reserves `bytes`, which the caller then writes directly into {@link target}. Returns their position. */
@@ -223,9 +226,12 @@ export class ByteWriter {
   /** Empties the writer. If its buffer has more than `most` bytes, their memory is given back. */
   clear(most = KEPT): void {
     this.length = 0;
-    if (this.buffer.length <= Math.max(most, INITIAL)) return;
-    this.buffer = Buffer.allocUnsafeSlow(INITIAL);
-    this.data = new DataView(this.buffer.buffer, this.buffer.byteOffset, INITIAL);
+    if (this.buffer.length > most) this.resize(INITIAL);
+  }
+
+  /** Gives back the memory of its buffer, if most of that is not needed for what it holds. */
+  trim(): void {
+    if (this.buffer.length > Math.max(INITIAL, 4 * this.length)) this.resize(Math.max(INITIAL, this.length));
   }
 }
 

@@ -104,10 +104,15 @@ export class ServerFrameWriter {
     accepted.varint(Math.floor(acceptedMs));
   }
 
-  /** Discards everything that was added. If there is room for more than `most` bytes, the memory is given back. */
-  clear(most?: number): void {
-    this.writer.clear(most);
+  /** Discards everything that was added. */
+  clear(): void {
+    this.writer.clear();
     this.delivered = 0;
+  }
+
+  /** Gives back memory that it is far from needing. */
+  trim(): void {
+    this.writer.trim();
   }
 
   /** What has been added so far. Valid until something else is added. */

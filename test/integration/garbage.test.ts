@@ -23,8 +23,11 @@ test('of the tasks that pass through a broker on NATS, next to nothing reaches t
         await pass(1_200_000);
         await child.ask('usage', { collect: true });
         const before = await child.ask('oldBytes', undefined);
+        await child.ask('forgetPauses', undefined);
         const tasks = await pass(500_000);
         const after = await child.ask('oldBytes', undefined);
+        const { pauses } = await child.ask('usage', { collect: false });
+        expect(pauses.longestMajorMs).toBe(0);
         // Its record alone has 200 bytes for each.
         expect((after - before) / tasks).toBeLessThan(100);
       }),

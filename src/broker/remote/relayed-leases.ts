@@ -21,7 +21,7 @@ interface Held extends LeaseName {
 export class RelayedLeases {
   private readonly arrivals: Arrivals;
   /** By shard and order. */
-  private readonly held = new Map<number, ChurnMap<number, Held>>();
+  private readonly held = new ChurnMap<number, ChurnMap<number, Held>>();
   /** What the client says it holds, by shard, until an owner has heard of it. */
   private readonly claimed = new Map<number, readonly LeaseName[]>();
   /** The latest calls that told owners what the session holds, by shard, until they answer. See {@link isFenced}. */

@@ -24,13 +24,14 @@ const calls = {
   /** Starts the broker with these flags, and returns its ports. */
   async start(flags: Readonly<Record<string, string>>): Promise<{ grpc: number; http: number }> {
     const { config } = loadConfig({ env: {}, flags: { 'grpc-port': '0', 'http-port': '0', ...flags } });
+    const isFirst = hub === undefined;
     hub = await startEmbedded(config, logger);
     void hub.failed.then((error) => {
       console.error('the broker has failed:', error);
       process.exit(1);
     });
     // A broker that has run for a while has had a full collection, which changes what the later ones cost.
-    globalThis.gc?.();
+    if (isFirst) globalThis.gc?.();
     startedWith = { ...flags, 'grpc-port': String(hub.grpcPort) };
     return { grpc: hub.grpcPort, http: hub.httpPort };
   },

@@ -115,7 +115,8 @@ export class SimConnection {
 
   write(bytes: Buffer): boolean {
     if (this.brokerKnows) return true;
-    const events = this.reader.read(bytes);
+    // The events point into the frame, whose memory the broker uses again.
+    const events = this.reader.read(Buffer.from(bytes));
     this.options.observer.said(this, events);
     this.downBytes += bytes.length;
     this.downward(() => {

@@ -56,6 +56,32 @@ test('when many sessions have sent large frames at once, little of their memory 
   expect(kept).toBeLessThan(10_000_000);
 });
 
+test('after such a burst, memory is used again as before', () => {
+  const { sessions, turn } = open(200);
+  for (const { deliver } of sessions) deliver('x'.repeat(200_000));
+  turn();
+  const { deliver, sent } = sessions[0]!;
+  for (let frame = 0; frame < 2; frame++) {
+    deliver('x'.repeat(200_000));
+    turn();
+  }
+  expect(sent[2]!.memory === sent[1]!.memory).toBe(true);
+});
+
+test('a few bytes for a client that does not read keep little memory, whatever they were written into', () => {
+  const { sessions, turn } = open(2);
+  const [quick, slow] = [sessions[0]!, sessions[1]!];
+  quick.deliver('x'.repeat(200_000));
+  turn();
+  slow.transport.busy = true;
+  slow.deliver('for slow');
+  slow.outbound.rest();
+  slow.transport.busy = false;
+  slow.outbound.drained();
+  expect(slow.sent[0]!.text).toContain('for slow');
+  expect(slow.sent[0]!.memory.byteLength).toBeLessThan(10_000);
+});
+
 test("a frame that waits for its connection stays the session's own, and one that is dropped reaches nobody", () => {
   const { sessions, turn } = open(3);
   const [slow, gone, quick] = [sessions[0]!, sessions[1]!, sessions[2]!];
