@@ -140,7 +140,7 @@ export class ClientFrameReader {
           control(frame.field, bytes.subarray(frame.start, frame.stop), visitor);
       }
     }
-    // Each connection has a reader.
+    // The connection's next frame may be long in coming.
     frame.close();
     this.inner.close();
   }

@@ -68,7 +68,10 @@ const BUGS: Record<string, () => () => void> = {
     };
   },
   'a settlement is acknowledged before the log has it': () =>
-    replace(Journal, 'after', (_, __, [waiter]: [Waiter]) => waiter()),
+    replace(Owner, 'settled', (_, original, [durable]: [Waiter]) => {
+      durable();
+      original(() => {});
+    }),
   'done is not logged': () => replace(OwnerRecordWriter, 'finish', () => undefined),
   'leases are not released when their session dies': () => replace(Owner, 'sessionGone', () => undefined),
   'a stale incarnation is accepted': () =>
