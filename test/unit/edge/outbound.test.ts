@@ -56,9 +56,12 @@ test('when many sessions have sent large frames at once, little of their memory 
   expect(kept).toBeLessThan(10_000_000);
 });
 
-test('after such a burst, memory is used again as before', () => {
-  const { sessions, turn } = open(200);
-  for (const { deliver } of sessions) deliver('x'.repeat(200_000));
+test.each([
+  [200, 200_000],
+  [3000, 10],
+])('after %i sessions have sent %i bytes at once, memory is used again as before', (count, bytes) => {
+  const { sessions, turn } = open(count);
+  for (const { deliver } of sessions) deliver('x'.repeat(bytes));
   turn();
   const { deliver, sent } = sessions[0]!;
   for (let frame = 0; frame < 2; frame++) {
