@@ -37,6 +37,9 @@ const BESIDE_BYTES = 64 * 1024;
 /** The most tasks of a batch that may repeat: to find out when each is due can take a millisecond. */
 const MOST_SCHEDULES = 100;
 
+/** A record of this many bytes is worth its own write to the network, and need not wait for more. */
+const AMPLE_BYTES = 8 * 1024;
+
 /** What the ingress needs to know about shards. The answers may be slightly out of date. */
 export interface Fullness {
   /** The error if the log of the shard has no room for tasks. `waiting` bytes are already on their way to it. */
@@ -197,6 +200,7 @@ export class Ingress {
       else if (tooMany && index >= batchTasks) this.refuse(ticket, index, tooMany);
       else this.accept(bytes, tasks.start(index), tasks.end(index), index, publication, closed);
     }
+    if (this.options.log.sendsAtOnce === true && tasks.bytes >= AMPLE_BYTES) this.flushAmple();
   }
 
   /** Appends parcels from the outbox of the shard `source` to the log of `destination`. */
@@ -418,6 +422,14 @@ export class Ingress {
       pending.scheduled = false;
       this.flush(shard, pending);
     });
+  }
+
+  /** Appends the ample records of the current batch now, so that the log stores them while other input is read. */
+  private flushAmple(): void {
+    for (const shard of this.asked.keys()) {
+      const pending = this.pending[shard];
+      if (pending && pending.writer.length >= AMPLE_BYTES) this.flush(shard, pending);
+    }
   }
 
   private seal(pending: Pending): void {

@@ -5,7 +5,7 @@ import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import { API, apiCode, natsFault } from '../nats/faults.ts';
 import type { Stream } from './jetstream-stream.ts';
-import type { Append } from './log.ts';
+import type { Append, Durability } from './log.ts';
 
 /** The result of an append: its sequence number, or the reason why there is none. */
 export type Appended = (error: HubError | undefined, sequence: number) => void;
@@ -17,6 +17,18 @@ interface Pending {
   readonly sentAt: number;
   /** Milliseconds until the next attempt, if JetStream can't decide yet. */
   waitMs: number;
+  /** Whether JetStream was asked for an answer. */
+  isAsked: boolean;
+}
+
+/** Options of {@link Appender}. */
+export interface AppenderOptions {
+  readonly nats: NatsConnection;
+  readonly jsm: JetStreamManager;
+  readonly clock: Clock;
+  /** The prefix of the inbox for answers. */
+  readonly inboxes: string;
+  readonly durability: Durability;
 }
 
 interface Answer {
@@ -30,6 +42,13 @@ const ANSWER_MS = 2000;
 const UNDECIDED_MS = 1;
 /** The upper limit of that wait. It keeps a leader that can't store the append from being flooded with copies. */
 const UNDECIDED_MAX_MS = 128;
+/** A record that has not come back after these milliseconds, or at most twice as many, is sent again with a question. */
+const ECHO_MS = 25;
+/** For how many milliseconds all appends to its stream ask then. A slow NATS must not get everything twice. */
+const ASKING_MS = 5000;
+/** Larger records always ask: beside them an answer costs little, and sending them again costs much. */
+const ECHO_BYTES = 64 * 1024;
+const ID = 'Nats-Msg-Id';
 
 /**
  * Sends appends to streams, and receives all answers through a single subscription.
@@ -37,23 +56,33 @@ const UNDECIDED_MAX_MS = 128;
  * Every append carries its id, so retries within 30 s are stored only once. An owner's append also carries the sequence
  * number of the last owner record that it knows, which JetStream compares. If JetStream refuses the append, the last
  * owner record shows whether an earlier attempt of the same append was stored after all.
+ *
+ * If this process reads the stream, the record itself comes back once it is stored. That echo says all that an answer
+ * would, so none is asked for, which saves a third of the messages. Only refusals go unheard then, so an append without
+ * an echo is soon sent again, and asks.
  */
 export class Appender {
   connected = true;
   private readonly nats: NatsConnection;
   private readonly jsm: JetStreamManager;
   private readonly clock: Clock;
+  private readonly durability: Durability;
   private readonly inbox: string;
   private readonly pending = new ChurnMap<number, Pending>();
+  /** The token of the last append that began without a question, by its subject in NATS. */
+  private readonly unasked = new Map<string, number>();
+  /** Until when the appends to a stream ask, in elapsed milliseconds. */
+  private readonly asking = new Map<Stream, number>();
   private sent = 0;
+  private isWatching = false;
   private whenIdle: (() => void)[] = [];
 
-  /** `inboxes` is the prefix of the inbox for answers. */
-  constructor(nats: NatsConnection, jsm: JetStreamManager, clock: Clock, inboxes: string) {
+  constructor({ nats, jsm, clock, inboxes, durability }: AppenderOptions) {
     this.inbox = createInbox(inboxes);
     this.nats = nats;
     this.jsm = jsm;
     this.clock = clock;
+    this.durability = durability;
     nats.subscribe(`${this.inbox}.*`, {
       callback: (error, message) => {
         if (error === null) this.answer(message);
@@ -67,10 +96,22 @@ export class Appender {
       this.clock.soon(() => done(undecided('NATS is not connected'), 0));
       return;
     }
+    const subject = stream.subjects[append.subject];
+    const isAsked = this.pending.has(this.unasked.get(subject) ?? 0) || !this.expectsEcho(stream, append);
     const token = ++this.sent;
-    const pending = { stream, append, done, sentAt: this.clock.now(), waitMs: UNDECIDED_MS };
+    const pending = { stream, append, done, sentAt: this.clock.now(), waitMs: UNDECIDED_MS, isAsked };
     this.pending.set(token, pending);
     this.send(token, pending);
+    if (isAsked) return;
+    this.unasked.set(subject, token);
+    this.watchEchoes();
+  }
+
+  /** Call this with each record that a reader was given. If it is the echo of an append, that is answered. */
+  echoed(sequence: number, message: Msg): void {
+    const token = this.unasked.get(message.subject) ?? 0;
+    const pending = this.pending.get(token);
+    if (pending && message.headers?.get(ID) === pending.append.id) this.settle(token, undefined, sequence);
   }
 
   /** Gives up on appends that have been waiting for an answer for too long. */
@@ -121,13 +162,39 @@ export class Appender {
     }
   }
 
-  private send(token: number, { stream, append }: Pending): void {
+  private expectsEcho(stream: Stream, { subject, bytes }: Append): boolean {
+    // That a record was flushed is promised only by the answer.
+    if (this.durability === 'synced') return false;
+    // The reader may be served by a follower, which hears later than the leader answers. Owners wait for it anyway.
+    if (this.durability === 'replicated' && subject === 'tasks') return false;
+    const isAsking = this.clock.elapsed() < (this.asking.get(stream) ?? -Infinity);
+    return stream.isFollowed && bytes.length <= ECHO_BYTES && !isAsking;
+  }
+
+  /** Asks for those of the present appends that have no echo after {@link ECHO_MS}. Later ones have the next turn. */
+  private watchEchoes(): void {
+    if (this.isWatching) return;
+    this.isWatching = true;
+    const { sent } = this;
+    this.clock.after(ECHO_MS, () => {
+      this.isWatching = false;
+      for (const [token, pending] of this.pending) {
+        if (pending.isAsked) continue;
+        if (token > sent) return this.watchEchoes();
+        pending.isAsked = true;
+        this.asking.set(pending.stream, this.clock.elapsed() + ASKING_MS);
+        this.send(token, pending);
+      }
+    });
+  }
+
+  private send(token: number, { stream, append, isAsked }: Pending): void {
     const head = headers();
-    head.set('Nats-Msg-Id', append.id);
+    head.set(ID, append.id);
     if (append.expectedOwner !== undefined) {
       head.set('Nats-Expected-Last-Subject-Sequence', String(append.expectedOwner));
     }
-    const reply = `${this.inbox}.${token}`;
+    const reply = isAsked ? `${this.inbox}.${token}` : '';
     try {
       this.nats.publish(stream.subjects[append.subject], append.bytes, { reply, headers: head });
     } catch (error) {
@@ -165,7 +232,7 @@ export class Appender {
   private async confirm(token: number, { stream, append }: Pending): Promise<void> {
     try {
       const last = await this.jsm.streams.getMessage(stream.name, { last_by_subj: stream.subjects.owner });
-      if (last.header.get('Nats-Msg-Id') === append.id) return this.settle(token, undefined, last.seq);
+      if (last.header.get(ID) === append.id) return this.settle(token, undefined, last.seq);
     } catch (error) {
       if (apiCode(error) !== API.noMessage) {
         // Without the comparison, the fate of the append is unknown, whatever went wrong here.

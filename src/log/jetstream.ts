@@ -79,6 +79,7 @@ export class JetStreamLog implements Log {
   readonly generation: string;
   readonly durability: Durability;
   readonly copies: number;
+  readonly sendsAtOnce = true;
   readonly bound = 'nats.maxBytesPerShard';
   private readonly options: JetStreamLogOptions;
   private readonly clock: Clock;
@@ -150,7 +151,12 @@ export class JetStreamLog implements Log {
     this.maxBytes = options.maxBytesPerShard > 0 ? options.maxBytesPerShard : Infinity;
     this.account = new AccountStore(writing.jsm, options.storage, options.replicas);
     this.streams = streams.map((info, shard) => new Stream(options.prefix, shard, info));
-    this.appender = new Appender(writing.nats, writing.jsm, options.clock, inboxOf(options.prefix));
+    this.appender = new Appender({
+      ...writing,
+      clock: options.clock,
+      inboxes: inboxOf(options.prefix),
+      durability: this.durability,
+    });
   }
 
   get shards(): number {
@@ -232,6 +238,7 @@ export class JetStreamLog implements Log {
         stream.note(sequence, subject, length);
         stream.lossesBefore = this.losses;
       },
+      came: (sequence, message) => this.appender.echoed(sequence, message),
       moved: () => stream.release(),
       stopped: (ended) => stream.readers.delete(ended),
     });

@@ -89,6 +89,8 @@ export interface Log {
   readonly durability: Durability;
   /** The number of machines that have an acknowledged append. Default: 1. */
   readonly copies?: number;
+  /** Whether an append is on its way at once. Default: it waits for the others of this turn of the event loop. */
+  readonly sendsAtOnce?: boolean;
   /** The number of shards, which {@link grow} can increase. */
   readonly shards: number;
   /**

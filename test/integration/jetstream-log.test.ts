@@ -369,6 +369,40 @@ describe('when NATS fails', () => {
   }, 60_000);
 });
 
+describe('a log that reads what it appends', () => {
+  async function reading(log: Log): Promise<void> {
+    const recorder = new Recorder();
+    log.read(0, 1, recorder);
+    await recorder.isCaughtUp();
+  }
+
+  test('needs no answers: the records say that they are stored', async () => {
+    const figures = new NatsFigures();
+    // Its time stands still, so that it never finds a record late.
+    const log = await open(await serve(), { figures, clock: new VirtualClock() });
+    await reading(log);
+    const answers = (): number => Object.fromEntries(figures.receivedMessages())['writing']!;
+    const before = answers();
+    expect(await append(log, 0, tasks('task'))).toBe(1);
+    expect(await append(log, 0, owner('decision', 0))).toBe(2);
+    expect(await append(log, 0, owner('decision', 2))).toBe(3);
+    expect(answers()).toBe(before);
+  });
+
+  test.each<[string, Append, Outcome]>([
+    ['of a former owner', owner('decision', 0), 'aborted'],
+    ['that has no room', tasks('x'.repeat(20_000)), 'exhausted'],
+    ['that is stored already', { ...tasks('task'), id: 'once' }, 1],
+  ])('learns the fate of an append %s all the same', async (_, record, outcome) => {
+    const log = await open(await serve(), { maxBytesPerShard: 10_000 });
+    await append(log, 0, { ...tasks('task'), id: 'once' });
+    await append(log, 0, owner('epoch'));
+    await reading(log);
+    expect(await append(log, 0, record)).toBe(outcome);
+    expect(await readAll(log, 0)).toHaveLength(2);
+  });
+});
+
 describe('what NATS holds', () => {
   test('one stream per shard, one consumer per reading, and none that nobody reads', async () => {
     const server = await serve();

@@ -209,6 +209,7 @@ interface Pending {
 /** One process's view of a {@link ReplicatedLog}. Behaves like `JetStreamLog`. */
 export class ReplicatedLogEnd implements Log {
   readonly durability = 'replicated';
+  readonly sendsAtOnce = true;
   readonly generation = '0123456789abcdef0123456789abcdef';
   readonly shards: number;
   readonly options: EndOptions;

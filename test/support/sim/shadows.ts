@@ -142,6 +142,7 @@ export class TappedLog implements Log {
   readonly generation: string;
   readonly durability: Log['durability'];
   readonly shards: number;
+  readonly sendsAtOnce: boolean;
   private readonly log: Log;
   private readonly life: Life;
   private readonly tap: Tap;
@@ -152,6 +153,7 @@ export class TappedLog implements Log {
     this.tap = tap;
     this.durability = log.durability;
     this.shards = log.shards;
+    this.sendsAtOnce = log.sendsAtOnce === true;
     this.generation = log.generation;
   }
 

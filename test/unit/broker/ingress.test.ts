@@ -42,7 +42,7 @@ class Door {
     random: new SeededRandom(1),
     metrics: this.metrics,
     known: new TextCache(64),
-    taskBytes: 1000,
+    taskBytes: 10_000,
     batchTasks: 3,
     level: () => this.level,
     fullness: {
@@ -65,6 +65,13 @@ class Door {
 
   /** Publishes a batch; what is known of it is filled in as it comes. */
   publish(...tasks: readonly Partial<TaskFields>[]) {
+    const known = this.receive(...tasks);
+    this.clock.advance(0);
+    return known;
+  }
+
+  /** The same, but the turn of the event loop does not end. */
+  receive(...tasks: readonly Partial<TaskFields>[]) {
     const known: { refused?: string[]; ids: string[]; reached: number[] } = { ids: [], reached: [] };
     const { bytes, ranges } = batchOf(...tasks.map(taskBytes));
     const ticket = new Ticket(tasks.length, ({ refused }) => {
@@ -78,7 +85,6 @@ class Door {
       assigned: (index, id) => (known.ids[index] = id),
       recipients: (index, count) => (known.reached[index] = count),
     });
-    this.clock.advance(0);
     return known;
   }
 
@@ -121,6 +127,19 @@ describe('a published task', () => {
     expect(door.log.waiting).toBe(1);
     door.log.store();
     expect(door.appended).toEqual([expect.stringMatching(/: a$/), expect.stringMatching(/: b c$/)]);
+  });
+
+  test.each<[string, boolean, number, string[]]>([
+    ['that is small waits for the others of its turn', true, 5000, ['a c', 'b']],
+    ['that is large does not, if the log can begin to store it', true, 9000, ['a', 'b']],
+    ['that is large does, if the log waits for them, too', false, 9000, ['a c', 'b']],
+  ])('%s', (_, sendsAtOnce, bytes, records) => {
+    const door = new Door();
+    door.log.sendsAtOnce = sendsAtOnce;
+    const payload = new Uint8Array(bytes);
+    door.receive({ id: 'a', to: HERE, payload }, { id: 'b', to: THERE, payload });
+    door.publish({ id: 'c', to: HERE });
+    expect(door.appended.map((record) => record.slice(3))).toEqual(records);
   });
 
   test('without an id gets one, which is told and stands in the log', () => {
@@ -181,7 +200,7 @@ describe('a published task', () => {
     const door = new Door();
     const known = door.publish(
       { id: 'a', to: '' },
-      { id: 'b', payload: 'x'.repeat(1000) },
+      { id: 'b', payload: 'x'.repeat(10_000) },
       { id: 'c' },
       { id: 'd' },
     );
@@ -392,7 +411,7 @@ test('what comes from another cluster is refused if it is larger than anything t
     );
     door.ingress.bring({ mailbox: HERE, type: '', entry: Buffer.alloc(bytes) }, 0, ticket);
   };
-  bring(1000 + 10_000);
-  bring(1000 + 100_000);
+  bring(10_000 + 10_000);
+  bring(10_000 + 100_000);
   expect(refused).toEqual(['limits.taskBytes']);
 });

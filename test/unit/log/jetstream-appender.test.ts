@@ -1,44 +1,138 @@
-import { expect, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import type { JetStreamManager, Msg, NatsConnection } from 'nats';
+import { headers } from 'nats';
 import { Appender } from '../../../src/log/jetstream-appender.ts';
 import type { Stream } from '../../../src/log/jetstream-stream.ts';
+import type { Append, Durability } from '../../../src/log/log.ts';
 import { API, natsFault } from '../../../src/nats/faults.ts';
 import { VirtualClock } from '../../support/clock.ts';
-import { tasks } from '../../support/log-reader.ts';
+import type { Outcome } from '../../support/log-reader.ts';
+import { owner, tasks } from '../../support/log-reader.ts';
+
+/** An appender whose NATS says what a test wants. */
+class Rig {
+  readonly clock = new VirtualClock();
+  readonly stream = { subjects: { tasks: 's.tasks', owner: 's.owner' }, isFollowed: false };
+  readonly appender: Appender;
+  readonly outcomes: Outcome[] = [];
+  /** For each message that was sent, whether it asked for an answer. */
+  readonly asked: boolean[] = [];
+  /** What NATS answers to a question; `undefined`: nothing. */
+  says: () => object | undefined = () => undefined;
+
+  constructor(durability: Durability = 'stored') {
+    let answer = (_error: null, _message: Msg): void => {};
+    const nats = {
+      subscribe: (_subject: string, { callback }: { callback: typeof answer }) => (answer = callback),
+      publish: (_subject: string, _bytes: Uint8Array, { reply }: { reply: string }) => {
+        this.asked.push(reply !== '');
+        const said = reply === '' ? undefined : this.says();
+        if (said)
+          answer(null, { subject: reply, data: new Uint8Array(1), json: () => said } as unknown as Msg);
+      },
+    } as unknown as NatsConnection;
+    const jsm = {} as JetStreamManager;
+    this.appender = new Appender({ nats, jsm, clock: this.clock, inboxes: '_INBOX', durability });
+  }
+
+  append(append: Append): Append {
+    this.appender.append(this.stream as Stream, append, (error, sequence) =>
+      this.outcomes.push(error?.code ?? sequence),
+    );
+    return append;
+  }
+
+  /** A reader is given that record. */
+  read(sequence: number, { subject, id }: Append): void {
+    const head = headers();
+    head.set('Nats-Msg-Id', id);
+    this.appender.echoed(sequence, { subject: this.stream.subjects[subject], headers: head } as Msg);
+  }
+}
 
 test('an append that JetStream can not decide is sent again until it can, but less and less often', () => {
-  const clock = new VirtualClock();
-  const decidedAt = clock.now() + 1000;
-  let sent = 0;
-  let answer = (_error: null, _message: Msg): void => {};
-  const nats = {
-    subscribe: (_subject: string, { callback }: { callback: typeof answer }) => (answer = callback),
-    publish: (_subject: string, _bytes: Uint8Array, { reply }: { reply: string }) => {
-      sent++;
-      const said = clock.now() < decidedAt ? { error: { err_code: API.sameIdInFlight } } : { seq: 7 };
-      answer(null, { subject: reply, data: new Uint8Array(1), json: () => said } as unknown as Msg);
-    },
-  };
-  const appender = new Appender(nats as unknown as NatsConnection, {} as JetStreamManager, clock, '_INBOX');
-  const outcomes: number[] = [];
-  const stream = { subjects: { tasks: 's.tasks', owner: 's.owner' } } as unknown as Stream;
-  appender.append(stream, tasks('a task'), (_, sequence) => outcomes.push(sequence));
-  clock.advance(2000);
-  expect(outcomes).toEqual([7]);
-  expect(sent).toBeLessThan(20);
+  const rig = new Rig();
+  const decidedAt = rig.clock.now() + 1000;
+  rig.says = () => (rig.clock.now() < decidedAt ? { error: { err_code: API.sameIdInFlight } } : { seq: 7 });
+  rig.append(tasks('a task'));
+  rig.clock.advance(2000);
+  expect(rig.outcomes).toEqual([7]);
+  expect(rig.asked.length).toBeLessThan(20);
 });
 
 test('an append without an answer is given up, even if the wall clock is set back', () => {
-  const clock = new VirtualClock();
-  const nats = { subscribe() {}, publish() {} } as unknown as NatsConnection;
-  const appender = new Appender(nats, {} as JetStreamManager, clock, '_INBOX');
-  const outcomes: unknown[] = [];
-  const stream = { subjects: { tasks: 's.tasks', owner: 's.owner' } } as unknown as Stream;
-  appender.append(stream, tasks('a task'), (error) => outcomes.push(error?.code));
-  clock.set(-3_600_000);
-  clock.advance(2000);
-  appender.check(clock.now());
-  expect(outcomes).toEqual(['unavailable']);
+  const rig = new Rig();
+  rig.append(tasks('a task'));
+  rig.clock.set(-3_600_000);
+  rig.clock.advance(2000);
+  rig.appender.check(rig.clock.now());
+  expect(rig.outcomes).toEqual(['unavailable']);
+});
+
+describe('an append to a stream that is read here', () => {
+  function followed(durability?: Durability): Rig {
+    const rig = new Rig(durability);
+    rig.stream.isFollowed = true;
+    return rig;
+  }
+
+  test('is answered by its own record, and by no other', () => {
+    const rig = followed();
+    const task = rig.append(tasks('a task'));
+    const decision = rig.append(owner('a decision', 1));
+    rig.read(2, tasks('a task'));
+    expect(rig.outcomes).toEqual([]);
+    rig.read(3, decision);
+    rig.read(4, task);
+    rig.read(4, task);
+    rig.clock.advance(1000);
+    expect(rig.outcomes).toEqual([3, 4]);
+    expect(rig.asked).toEqual([false, false]);
+  });
+
+  test.each<[string, Durability, Append, boolean]>([
+    ['asks if it is to be flushed', 'synced', owner('a decision', 1), true],
+    ['asks if it has tasks, and the reader may be at a follower', 'replicated', tasks('a task'), true],
+    ['does not ask for a decision then', 'replicated', owner('a decision', 1), false],
+    ['asks if it is large', 'stored', tasks('x'.repeat(100_000)), true],
+  ])('%s', (_, durability, append, asks) => {
+    const rig = followed(durability);
+    rig.append(append);
+    expect(rig.asked).toEqual([asks]);
+  });
+
+  test('asks if another one of its subject waits for its record, which still answers that one', () => {
+    const rig = followed();
+    const first = rig.append(tasks('first'));
+    rig.append(tasks('second'));
+    rig.read(1, first);
+    expect(rig.asked).toEqual([false, true]);
+    expect(rig.outcomes).toEqual([1]);
+  });
+
+  test('asks once if its record does not come, but not before it has had the time', () => {
+    const rig = followed();
+    rig.read(1, rig.append(tasks('early')));
+    rig.clock.advance(20);
+    rig.append(tasks('late'));
+    rig.clock.advance(24);
+    expect(rig.asked).toEqual([false, false]);
+    rig.clock.advance(26);
+    expect(rig.asked).toEqual([false, false, true]);
+    rig.clock.advance(1000);
+    expect(rig.asked).toHaveLength(3);
+  });
+
+  test('is not sent twice for a while after one was late, so that a slow NATS gets no more to do', () => {
+    const rig = followed();
+    rig.says = () => ({ seq: 1 });
+    rig.append(tasks('late'));
+    rig.clock.advance(4000);
+    rig.append(tasks('meanwhile'));
+    rig.clock.advance(2000);
+    rig.append(tasks('afterwards'));
+    expect(rig.asked).toEqual([false, true, true, false]);
+  });
 });
 
 test.each([

@@ -82,6 +82,7 @@ class Stream {
       first: () => this.known,
       given: this.before,
       coming() {},
+      came() {},
       moved() {},
       stopped() {},
     });
