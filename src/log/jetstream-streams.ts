@@ -89,7 +89,10 @@ export async function openStreams(jsm: JetStreamManager, plan: StreamsPlan): Pro
       wanted.num_replicas = Math.max(plan.replicas, info.config.num_replicas);
     return info === undefined ? await make(jsm, wanted) : await strengthen(jsm, info, wanted);
   };
-  const others = await inTurns(plan.shards - 1, (index) => open(index + 1));
+  // A single server checks its room and reserves it in two steps. Requests that come together may get more than it has,
+  // and then it refuses even to lower their limits.
+  const atOnce = plan.maxBytesPerShard > 0 && plan.replicas === 1 ? 1 : AT_ONCE;
+  const others = await inTurns(plan.shards - 1, (index) => open(index + 1), atOnce);
   return [await open(0), ...others];
 }
 
@@ -301,11 +304,11 @@ function refused(plan: StreamsPlan, why: string, field = 'nats.streamPrefix'): H
   return new HubError('precondition', `the log ${plan.prefix} on NATS can't be used: ${why}`, { field });
 }
 
-/** Calls `run` for 0 to `count - 1`, a few at a time, and returns the results. */
-async function inTurns<T>(count: number, run: (index: number) => Promise<T>): Promise<T[]> {
+/** Calls `run` for 0 to `count - 1`, `atOnce` at a time, and returns the results. */
+async function inTurns<T>(count: number, run: (index: number) => Promise<T>, atOnce = AT_ONCE): Promise<T[]> {
   const outcomes: T[] = [];
-  for (let start = 0; start < count; start += AT_ONCE) {
-    const length = Math.min(AT_ONCE, count - start);
+  for (let start = 0; start < count; start += atOnce) {
+    const length = Math.min(atOnce, count - start);
     outcomes.push(...(await Promise.all(Array.from({ length }, (_, index) => run(start + index)))));
   }
   return outcomes;

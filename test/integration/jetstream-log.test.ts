@@ -592,8 +592,13 @@ describe('a limit that was raised by mistake', () => {
     await expect(open(server, { ...settings, maxBytesPerShard: 30 * MIB })).rejects.toMatchObject({
       code: 'exhausted',
     });
+    const limits = (): Promise<number[]> =>
+      Promise.all(
+        Array.from({ length: 8 }, async (_, shard) => (await most(server, `wrong-${shard}`)) / MIB),
+      );
+    expect(await limits()).toEqual([8, 30, 8, 8, 8, 8, 8, 8]);
     await (await open(server, { ...settings, maxBytesPerShard: 8 * MIB })).close();
-    for (let shard = 0; shard < 8; shard++) expect(await most(server, `wrong-${shard}`)).toBe(8 * MIB);
+    expect(await limits()).toEqual([8, 8, 8, 8, 8, 8, 8, 8]);
   });
 
   test.each([0, 8 * MIB])(
