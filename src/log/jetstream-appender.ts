@@ -5,7 +5,7 @@ import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import { API, apiCode, natsFault } from '../nats/faults.ts';
 import type { Stream } from './jetstream-stream.ts';
-import type { Append, Durability } from './log.ts';
+import type { Append } from './log.ts';
 
 /** The result of an append: its sequence number, or the reason why there is none. */
 export type Appended = (error: HubError | undefined, sequence: number) => void;
@@ -28,7 +28,8 @@ export interface AppenderOptions {
   readonly clock: Clock;
   /** The prefix of the inbox for answers. */
   readonly inboxes: string;
-  readonly durability: Durability;
+  /** Whether a record that comes back is as good as an answer, and comes as soon. */
+  readonly echoes: boolean;
 }
 
 interface Answer {
@@ -66,7 +67,7 @@ export class Appender {
   private readonly nats: NatsConnection;
   private readonly jsm: JetStreamManager;
   private readonly clock: Clock;
-  private readonly durability: Durability;
+  private readonly echoes: boolean;
   private readonly inbox: string;
   private readonly pending = new ChurnMap<number, Pending>();
   /** The token of the last append that began without a question, by its subject in NATS. */
@@ -77,12 +78,12 @@ export class Appender {
   private isWatching = false;
   private whenIdle: (() => void)[] = [];
 
-  constructor({ nats, jsm, clock, inboxes, durability }: AppenderOptions) {
+  constructor({ nats, jsm, clock, inboxes, echoes }: AppenderOptions) {
     this.inbox = createInbox(inboxes);
     this.nats = nats;
     this.jsm = jsm;
     this.clock = clock;
-    this.durability = durability;
+    this.echoes = echoes;
     nats.subscribe(`${this.inbox}.*`, {
       callback: (error, message) => {
         if (error === null) this.answer(message);
@@ -114,10 +115,15 @@ export class Appender {
     if (pending && message.headers?.get(ID) === pending.append.id) this.settle(token, undefined, sequence);
   }
 
+  /** Call this when a reader of the stream has stopped, so that no append waits for an echo that never comes. */
+  unread({ subjects }: Stream): void {
+    for (const subject of Object.values(subjects)) this.ask(this.unasked.get(subject) ?? 0);
+  }
+
   /** Gives up on appends that have been waiting for an answer for too long. */
   check(now: number): void {
-    for (const [token, { sentAt }] of this.pending) {
-      if (Math.abs(now - sentAt) < ANSWER_MS) return;
+    for (const [token, pending] of this.pending) {
+      if (!isOverdue(pending, now)) return;
       this.settle(token, undecided(`NATS has not answered for ${ANSWER_MS} ms`), 0);
     }
   }
@@ -162,13 +168,9 @@ export class Appender {
     }
   }
 
-  private expectsEcho(stream: Stream, { subject, bytes }: Append): boolean {
-    // That a record was flushed is promised only by the answer.
-    if (this.durability === 'synced') return false;
-    // The reader may be served by a follower, which hears later than the leader answers. Owners wait for it anyway.
-    if (this.durability === 'replicated' && subject === 'tasks') return false;
-    const isAsking = this.clock.elapsed() < (this.asking.get(stream) ?? -Infinity);
-    return stream.isFollowed && bytes.length <= ECHO_BYTES && !isAsking;
+  private expectsEcho(stream: Stream, { bytes }: Append): boolean {
+    if (!this.echoes || !stream.isFollowed || bytes.length > ECHO_BYTES) return false;
+    return this.clock.elapsed() >= (this.asking.get(stream) ?? -Infinity);
   }
 
   /** Asks for those of the present appends that have no echo after {@link ECHO_MS}. Later ones have the next turn. */
@@ -178,14 +180,21 @@ export class Appender {
     const { sent } = this;
     this.clock.after(ECHO_MS, () => {
       this.isWatching = false;
-      for (const [token, pending] of this.pending) {
-        if (pending.isAsked) continue;
-        if (token > sent) return this.watchEchoes();
-        pending.isAsked = true;
-        this.asking.set(pending.stream, this.clock.elapsed() + ASKING_MS);
-        this.send(token, pending);
+      for (const [token, { isAsked }] of this.pending) {
+        if (token <= sent) this.ask(token);
+        else if (!isAsked) return this.watchEchoes();
       }
     });
+  }
+
+  /** Sends an append again, with a question, if it still waits for its echo alone. */
+  private ask(token: number): void {
+    const pending = this.pending.get(token);
+    // After a long pause of this process, the stream may have forgotten the id. The append is about to be given up.
+    if (pending?.isAsked !== false || isOverdue(pending, this.clock.now())) return;
+    pending.isAsked = true;
+    this.asking.set(pending.stream, this.clock.elapsed() + ASKING_MS);
+    this.send(token, pending);
   }
 
   private send(token: number, { stream, append, isAsked }: Pending): void {
@@ -257,6 +266,10 @@ export class Appender {
     pending.done(error, sequence);
     if (this.pending.size === 0) for (const resolve of this.whenIdle.splice(0)) resolve();
   }
+}
+
+function isOverdue({ sentAt }: Pending, now: number): boolean {
+  return Math.abs(now - sentAt) >= ANSWER_MS;
 }
 
 function undecided(why: string): HubError {

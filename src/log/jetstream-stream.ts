@@ -39,7 +39,7 @@ export class Stream {
     this.stored = state.bytes;
   }
 
-  /** Whether a reader here has caught up, and so gets each new record as soon as it is stored. */
+  /** Whether a reader here has caught up, and so waits for new records. */
   get isFollowed(): boolean {
     for (const reader of this.readers) if (reader.caughtUp) return true;
     return false;

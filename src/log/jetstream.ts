@@ -155,7 +155,8 @@ export class JetStreamLog implements Log {
       ...writing,
       clock: options.clock,
       inboxes: inboxOf(options.prefix),
-      durability: this.durability,
+      // Only an answer promises a flush. With replicas, a follower may serve the reader, and hears later than the leader.
+      echoes: options.sync !== 'always' && options.replicas === 1,
     });
   }
 
@@ -240,7 +241,10 @@ export class JetStreamLog implements Log {
       },
       came: (sequence, message) => this.appender.echoed(sequence, message),
       moved: () => stream.release(),
-      stopped: (ended) => stream.readers.delete(ended),
+      stopped: (ended) => {
+        stream.readers.delete(ended);
+        this.appender.unread(stream);
+      },
     });
     stream.readers.add(reading);
     return reading;

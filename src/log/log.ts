@@ -110,9 +110,9 @@ export interface Log {
    * durability}. Records of a shard get their sequence numbers in the order of their appends. Readers get a record
    * right after its `done` at the latest.
    *
-   * Errors: `aborted` (another owner has written since; nothing was stored), `exhausted` (the store is full; nothing
-   * was stored), `unavailable` (the record may or may not be stored: retry with the same id), `invalid` (the record is
-   * too large).
+   * Errors: `aborted` (another owner has written since; the record is not behind that one's, but may be before it if an
+   * answer was lost or late), `exhausted` (the store is full; nothing was stored), `unavailable` (the record may or may
+   * not be stored: retry with the same id), `invalid` (the record is too large).
    */
   append(shard: number, append: Append, done: (error: HubError | undefined, sequence: number) => void): void;
   /** Gives all retained records from sequence number `from` on, and then each new one as soon as it is durable. */

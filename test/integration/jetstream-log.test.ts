@@ -376,17 +376,20 @@ describe('a log that reads what it appends', () => {
     await recorder.isCaughtUp();
   }
 
-  test('needs no answers: the records say that they are stored', async () => {
+  test.each([
+    ['needs no answers: the records say that they are stored', 'interval', 0],
+    ['waits for the answers if they promise a flush', 'always', 3],
+  ] as const)('%s', async (_, sync, count) => {
     const figures = new NatsFigures();
     // Its time stands still, so that it never finds a record late.
-    const log = await open(await serve(), { figures, clock: new VirtualClock() });
+    const log = await open(await serve(), { sync, figures, clock: new VirtualClock() });
     await reading(log);
     const answers = (): number => Object.fromEntries(figures.receivedMessages())['writing']!;
     const before = answers();
     expect(await append(log, 0, tasks('task'))).toBe(1);
     expect(await append(log, 0, owner('decision', 0))).toBe(2);
     expect(await append(log, 0, owner('decision', 2))).toBe(3);
-    expect(answers()).toBe(before);
+    expect(answers() - before).toBe(count);
   });
 
   test.each<[string, Append, Outcome]>([

@@ -3,7 +3,7 @@ import type { JetStreamManager, Msg, NatsConnection } from 'nats';
 import { headers } from 'nats';
 import { Appender } from '../../../src/log/jetstream-appender.ts';
 import type { Stream } from '../../../src/log/jetstream-stream.ts';
-import type { Append, Durability } from '../../../src/log/log.ts';
+import type { Append } from '../../../src/log/log.ts';
 import { API, natsFault } from '../../../src/nats/faults.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import type { Outcome } from '../../support/log-reader.ts';
@@ -20,7 +20,7 @@ class Rig {
   /** What NATS answers to a question; `undefined`: nothing. */
   says: () => object | undefined = () => undefined;
 
-  constructor(durability: Durability = 'stored') {
+  constructor(echoes = true) {
     let answer = (_error: null, _message: Msg): void => {};
     const nats = {
       subscribe: (_subject: string, { callback }: { callback: typeof answer }) => (answer = callback),
@@ -32,7 +32,7 @@ class Rig {
       },
     } as unknown as NatsConnection;
     const jsm = {} as JetStreamManager;
-    this.appender = new Appender({ nats, jsm, clock: this.clock, inboxes: '_INBOX', durability });
+    this.appender = new Appender({ nats, jsm, clock: this.clock, inboxes: '_INBOX', echoes });
   }
 
   append(append: Append): Append {
@@ -70,8 +70,8 @@ test('an append without an answer is given up, even if the wall clock is set bac
 });
 
 describe('an append to a stream that is read here', () => {
-  function followed(durability?: Durability): Rig {
-    const rig = new Rig(durability);
+  function followed(echoes?: boolean): Rig {
+    const rig = new Rig(echoes);
     rig.stream.isFollowed = true;
     return rig;
   }
@@ -90,15 +90,30 @@ describe('an append to a stream that is read here', () => {
     expect(rig.asked).toEqual([false, false]);
   });
 
-  test.each<[string, Durability, Append, boolean]>([
-    ['asks if it is to be flushed', 'synced', owner('a decision', 1), true],
-    ['asks if it has tasks, and the reader may be at a follower', 'replicated', tasks('a task'), true],
-    ['does not ask for a decision then', 'replicated', owner('a decision', 1), false],
-    ['asks if it is large', 'stored', tasks('x'.repeat(100_000)), true],
-  ])('%s', (_, durability, append, asks) => {
-    const rig = followed(durability);
+  test.each<[string, boolean, Append]>([
+    ['asks if a record that comes back is not enough', false, tasks('a task')],
+    ['asks if it is large', true, tasks('x'.repeat(100_000))],
+  ])('%s', (_, echoes, append) => {
+    const rig = followed(echoes);
     rig.append(append);
-    expect(rig.asked).toEqual([asks]);
+    expect(rig.asked).toEqual([true]);
+  });
+
+  test('asks at once when the reading ends', () => {
+    const rig = followed();
+    rig.append(tasks('a task'));
+    rig.appender.unread(rig.stream as Stream);
+    expect(rig.asked).toEqual([false, true]);
+  });
+
+  test('is not sent again after a pause in which the stream may have forgotten it', () => {
+    const rig = followed();
+    rig.append(tasks('a task'));
+    rig.clock.set(60_000);
+    rig.clock.advance(100);
+    rig.appender.check(rig.clock.now());
+    expect(rig.asked).toEqual([false]);
+    expect(rig.outcomes).toEqual(['unavailable']);
   });
 
   test('asks if another one of its subject waits for its record, which still answers that one', () => {
