@@ -142,6 +142,19 @@ describe('a published task', () => {
     expect(door.appended.map((record) => record.slice(3))).toEqual(records);
   });
 
+  test('that is large waits, too, if much has come in its turn; not in the next one', () => {
+    const door = new Door();
+    door.log.sendsAtOnce = true;
+    const payload = new Uint8Array(9000);
+    for (let batch = 0; batch < 10; batch++) door.receive({ to: HERE, payload });
+    door.receive({ to: THERE, payload });
+    expect(door.log.waiting).toBe(1);
+    door.clock.advance(0);
+    while (door.log.waiting > 0) door.log.store();
+    door.receive({ to: THERE, payload });
+    expect(door.log.waiting).toBe(1);
+  });
+
   test('without an id gets one, which is told and stands in the log', () => {
     const door = new Door();
     const { ids } = door.publish({}, { id: 'mine' }, {});
