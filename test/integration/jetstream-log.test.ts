@@ -6,7 +6,8 @@ import type { JetStreamManager } from 'nats';
 import { connect, nkeys } from 'nats';
 import type { JetStreamLogOptions } from '../../src/log/jetstream.ts';
 import type { JetStreamLog } from '../../src/log/jetstream.ts';
-import type { Append, Log } from '../../src/log/log.ts';
+import { tasksSubject } from '../../src/log/jetstream-streams.ts';
+import type { Append, Log, Reading } from '../../src/log/log.ts';
 import { natsFault } from '../../src/nats/faults.ts';
 import { NatsFigures } from '../../src/nats/figures.ts';
 import type { LogFields } from '../../src/std/logger.ts';
@@ -370,10 +371,11 @@ describe('when NATS fails', () => {
 });
 
 describe('a log that reads what it appends', () => {
-  async function reading(log: Log): Promise<void> {
+  async function reading(log: Log): Promise<Reading> {
     const recorder = new Recorder();
-    log.read(0, 1, recorder);
+    const begun = log.read(0, 1, recorder);
     await recorder.isCaughtUp();
+    return begun;
   }
 
   test.each([
@@ -391,6 +393,29 @@ describe('a log that reads what it appends', () => {
     expect(await append(log, 0, owner('decision', 2))).toBe(3);
     expect(answers() - before).toBe(count);
   });
+
+  test('asks at once if the reading ends before a record has come back', async () => {
+    const log = await open(await serve(), { clock: new VirtualClock() });
+    const begun = await reading(log);
+    const outcome = append(log, 0, tasks('task'));
+    begun.stop();
+    expect(await outcome).toBe(1);
+  });
+
+  test('always asks if there are replicas', async () => {
+    const cluster = await NatsServer.cluster(3);
+    servers.push(...cluster);
+    const log = await patiently(() => open(cluster[0]!, { prefix: 'asks', replicas: 3 }));
+    await reading(log);
+    const nats = await connect({ servers: cluster[0]!.url });
+    const sent = nats.subscribe(tasksSubject('asks', 0), { max: 1 });
+    await nats.flush();
+    await persist(log, 0, tasks('task'));
+    let reply;
+    for await (const message of sent) reply = message.reply;
+    await nats.close();
+    expect(reply).toMatch(/^_INBOX/);
+  }, 60_000);
 
   test.each<[string, Append, Outcome]>([
     ['of a former owner', owner('decision', 0), 'aborted'],
