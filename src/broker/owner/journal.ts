@@ -217,8 +217,8 @@ export class Journal {
     this.urgent = false;
     if (this.closed || this.appends.inFlight) return;
     const head = this.spare.pop() ?? new OwnerRecordWriter();
-    const prologues = this.level ? this.prologues.splice(0) : [];
-    for (const prologue of prologues) prologue.write(head);
+    const waiters: Waiter[] = [];
+    if (this.prologues.length > 0 && this.level) this.writePrologues(head, waiters);
     this.leasesInFlight = [];
     this.leases.take(this.dueUntil(), LEASES, (lease) => {
       const tag = this.options.leaseTag(lease);
@@ -233,8 +233,8 @@ export class Journal {
       head.append(batch.record);
       batch.record.reset();
       this.keep(batch.record);
+      for (const waiter of batch.waiters) waiters.push(waiter);
     }
-    const waiters = [...prologues.map(({ done }) => done), ...(batch?.waiters ?? [])];
     this.losing = batch?.losers ?? [];
     if (head.empty && !this.proving) {
       this.keep(head);
@@ -248,6 +248,13 @@ export class Journal {
     this.isBusy = this.options.tick.written(this.decisions);
     this.decisions = 0;
     this.keep(head);
+  }
+
+  private writePrologues(record: OwnerRecordWriter, waiters: Waiter[]): void {
+    for (const { write, done } of this.prologues.splice(0)) {
+      write(record);
+      waiters.push(done);
+    }
   }
 
   /** Keeps a few writers to be used again. Not all, because a record may have been large. */
