@@ -226,6 +226,8 @@ export class Journal {
       head.lease(lease.session, lease.order, tag, lease.slot, false);
       this.leasesInFlight.push({ slot: lease.slot, session: lease.session });
     });
+    // Otherwise a timer would wake the broker, only to find that they have ended.
+    this.leases.forget((lease) => this.options.leaseTag(lease) === undefined);
     if (this.sealed.length === 0) this.seal();
     const next = this.sealed[0]?.record.length ?? 0;
     const batch = head.empty || head.length + next <= JOINT_BYTES ? this.sealed.shift() : undefined;

@@ -57,18 +57,15 @@ export class LeaseQueue {
    * again.
    */
   take(until: number, most: number, visit: (lease: DecidedLease) => void): void {
-    const { lease } = this;
     for (let left = most; left > 0 && this.count > 0 && this.oldest <= until; left--) {
-      const { rows, head } = this;
-      lease.slot = rows[COLUMNS * head + SLOT]! | 0;
-      lease.order = rows[COLUMNS * head + ORDER]!;
-      lease.delivery = rows[COLUMNS * head + DELIVERY]! | 0;
-      lease.session = this.sessions[head]!;
-      this.head = this.place(1);
-      this.count--;
-      visit(lease);
+      visit(this.first());
+      this.shift();
     }
-    if (this.count === 0 && this.sessions.length > KEPT) this.resize(FIRST);
+  }
+
+  /** Removes the oldest leases, up to the first one that has not `ended`. That gets them as in {@link take}. */
+  forget(ended: (lease: DecidedLease) => boolean): void {
+    while (this.count > 0 && ended(this.first())) this.shift();
   }
 
   /** Slots of the session's leases. */
@@ -79,6 +76,20 @@ export class LeaseQueue {
       if (this.sessions[place] === session) slots.push(this.rows[COLUMNS * place + SLOT]!);
     }
     return slots;
+  }
+
+  private first(): DecidedLease {
+    const { lease, rows, head } = this;
+    lease.slot = rows[COLUMNS * head + SLOT]! | 0;
+    lease.order = rows[COLUMNS * head + ORDER]!;
+    lease.delivery = rows[COLUMNS * head + DELIVERY]! | 0;
+    lease.session = this.sessions[head]!;
+    return lease;
+  }
+
+  private shift(): void {
+    this.head = this.place(1);
+    if (--this.count === 0 && this.sessions.length > KEPT) this.resize(FIRST);
   }
 
   /** Where the lease is that has so many older ones. */

@@ -258,6 +258,23 @@ describe('a lease', () => {
     desk.clock.run();
     expect([desk.log.waiting, desk.journal.idle]).toEqual([0, true]);
   });
+
+  test('whose end is written leaves nothing to wake up for; one that holds is still written', () => {
+    const desk = Desk.open();
+    const work = (...slots: number[]): void => {
+      for (const slot of slots) desk.journal.lease(slot, 40 + slot, 1, SESSION, desk.clock.now());
+      desk.ended.add(slots[0]!);
+      desk.finish(slots[0]!);
+      desk.clock.advance(1);
+      desk.store();
+    };
+    work(1);
+    expect([desk.clock.pending, desk.journal.idle]).toEqual([0, true]);
+    work(2, 3);
+    expect(desk.journal.pendingLeases(SESSION)).toEqual([3]);
+    desk.clock.advance(19);
+    expect(desk.written.at(-1)).toEqual([`lease ${SESSION} 43 73 3`]);
+  });
 });
 
 describe('a prologue', () => {
