@@ -2,6 +2,7 @@ import { randomBytes, randomFillSync } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 // The whole module: an old Node would fail at a name that it does not have, before the command line says that it is old.
 import module from 'node:module';
+import { availableParallelism } from 'node:os';
 import { setFlagsFromString } from 'node:v8';
 import type { Clock, Random, Timer } from './clock.ts';
 
@@ -46,6 +47,8 @@ export function tuneV8(): void {
   setFlagsFromString('--no-allocation-site-pretenuring');
   // A task passes through many small functions. By default, the compiler inlines only 920 bytes of them into one.
   setFlagsFromString('--max-inlined-bytecode-size-cumulative=3000');
+  // A collection of young objects takes a millisecond. With helper threads and no core to spare, it waits for them.
+  if (availableParallelism() <= 2) setFlagsFromString('--no-parallel-scavenge');
 }
 
 /**
