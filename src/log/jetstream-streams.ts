@@ -24,6 +24,11 @@ export interface StreamsPlan {
 
 /** Appends with the same id are stored only once within this time, in milliseconds. */
 const DUPLICATE_WINDOW_MS = 30_000;
+/**
+ * A limit for the records of a subject that is never reached. With any such limit, and without one in bytes, NATS keeps
+ * a stream in files of 4 MB instead of 8. A truncation rewrites up to half of one, and appends have to wait for that.
+ */
+const UNREACHED = Number.MAX_SAFE_INTEGER;
 /** The fraction of its limit by which a full stream is extended at a time. */
 const LENT_SHARE = 0.25;
 /** How many streams are looked up or created at a time. */
@@ -189,7 +194,7 @@ function wish(
     max_age: 0,
     max_msgs: -1,
     max_msg_size: -1,
-    max_msgs_per_subject: -1,
+    max_msgs_per_subject: UNREACHED,
     duplicate_window: nanos(DUPLICATE_WINDOW_MS),
     allow_direct: false,
     metadata: {

@@ -42,6 +42,8 @@ const LOOK_MS = 250;
 /** Milliseconds between requests for the state of a stream. Each request is for the next stream. */
 const REFRESH_MS = 1000;
 const PURGE_RETRY_MS = 1000;
+/** For each purge, however small, NATS reads a file of the stream and may rewrite it. That takes 5 ms and more. */
+const PURGE_EVERY_MS = 10_000;
 /** How much is removed from a stream at a time, and how long it then has for appends. */
 const PURGE_BYTES = 16 * 2 ** 20;
 const PURGE_PAUSE_MS = 20;
@@ -80,6 +82,7 @@ export class JetStreamLog implements Log {
   readonly durability: Durability;
   readonly copies: number;
   readonly sendsAtOnce = true;
+  readonly truncateEveryMs: number | undefined;
   readonly bound = 'nats.maxBytesPerShard';
   private readonly options: JetStreamLogOptions;
   private readonly clock: Clock;
@@ -143,6 +146,7 @@ export class JetStreamLog implements Log {
     this.generation = generationOf(streams[0]) ?? options.generation;
     this.durability = durabilityOf(options);
     this.copies = options.replicas;
+    this.truncateEveryMs = options.storage === 'file' ? PURGE_EVERY_MS : undefined;
     this.clock = options.clock;
     this.logger = options.logger;
     this.writing = writing;

@@ -497,6 +497,19 @@ describe('what NATS holds', () => {
     await nats.close();
   });
 
+  test('truncation has little to rewrite: the files of a stream are small', async () => {
+    const server = await serve();
+    const log = await open(server, { prefix: 'cut' });
+    for (let i = 0; i < 20; i++) await append(log, 0, tasks('x'.repeat(2 ** 19)));
+    expect(server.filesOf('cut-0').map((bytes) => Math.round(bytes / 2 ** 19))).toEqual([7, 7, 6]);
+  });
+
+  test('truncation should be rare, unless the streams are in memory', async () => {
+    const server = await serve();
+    const inMemory = await open(server, { prefix: 'ram', storage: 'memory' });
+    expect([(await open(server)).truncateEveryMs, inMemory.truncateEveryMs]).toEqual([10_000, undefined]);
+  });
+
   test('truncation does not wait for a stream that can not be truncated', async () => {
     const server = await serve({ more: users('publish: { deny: ["$JS.API.STREAM.PURGE.cut-0"] }') });
     const log = await open(server, { prefix: 'cut', ...asUser });

@@ -1,7 +1,16 @@
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -78,6 +87,13 @@ export class NatsServer {
   /** Everything that the server has logged. */
   get log(): string {
     return this.said;
+  }
+
+  /** The sizes of the files in which it keeps the messages of that stream, in bytes. */
+  filesOf(stream: string): number[] {
+    const folder = join(this.dir, 'store/jetstream/$G/streams', stream, 'msgs');
+    const files = readdirSync(folder).filter((name) => name.endsWith('.blk'));
+    return files.map((name) => statSync(join(folder, name)).size);
   }
 
   private configure(more: string): void {

@@ -36,6 +36,8 @@ export interface Thrift {
   readonly copyBytes: number;
   /** Number of bytes of a checkpoint in one record. New tasks have to wait until such a record is on the disk. */
   readonly partBytes: number;
+  /** A log that asks for time between its truncations does not get it once it has grown by this many bytes. */
+  readonly restBytes: number;
 }
 
 /** With more duplicates than this that are not dropped yet, a checkpoint would be too large for a record. */
@@ -47,6 +49,8 @@ const URGENT_SHARE = 16;
 const HEAD_BYTES = 64;
 /** Each round of copies takes this part of what is alive: 1/4. */
 const ROUNDS = 4;
+/** A log gets no time between its truncations if this part of its store is taken: 1/4. */
+const REST_SHARE = 4;
 
 const USUAL: Thrift = {
   sweep: 20_000,
@@ -55,6 +59,7 @@ const USUAL: Thrift = {
   wasteBytes: 4 * 1024 * 1024,
   copyBytes: 128 * 1024,
   partBytes: 64 * 1024,
+  restBytes: 12 * 1024 * 1024,
 };
 
 /**
@@ -72,6 +77,8 @@ export class Upkeep {
   private readonly buffers: ByteWriter[];
   private cursor = 0;
   private checkpointedAt = 0;
+  /** The {@link period} of the last checkpoint. */
+  private checkpointedIn: number | undefined;
   private cutAt = 0;
   private busy = false;
   /** What is below this record is being copied forward, and then a checkpoint is due; 0: nothing is. */
@@ -130,6 +137,23 @@ export class Upkeep {
   private get known(): number {
     const bytes = sizeOfCheckpoint(this.owner.state);
     return bytes + HEAD_BYTES * Math.ceil(bytes / this.thrift.partBytes);
+  }
+
+  /**
+   * Counts the periods in which the log wants one truncation, if it has such a wish. They begin at different times for
+   * different shards, so that these don't all hold up their appends at once.
+   */
+  private get period(): number | undefined {
+    const { truncateEveryMs, shards } = this.log;
+    return truncateEveryMs && Math.floor(this.clock.elapsed() / truncateEveryMs + this.owner.shard / shards);
+  }
+
+  /** Whether the next checkpoint, and with it the next truncation, waits for the next period. */
+  private get rests(): boolean {
+    const { period, owner } = this;
+    if (period === undefined || period !== this.checkpointedIn || this.copyUntil > 0) return false;
+    const { taken, limit } = this.log.fill(owner.shard);
+    return owner.appliedBytes - this.checkpointedAt < this.thrift.restBytes && taken < limit / REST_SHARE;
   }
 
   private sweep(): void {
@@ -205,6 +229,7 @@ export class Upkeep {
       this.cutAt = cut;
       this.log.truncate(shard, cut);
     }
+    if (!urgent && this.rests) return;
     const extent = this.log.extent(shard);
     const { known } = this;
     // The contents of the last checkpoint are not wasted, and copying tasks does not reduce them.
@@ -228,6 +253,7 @@ export class Upkeep {
     // A checkpoint that does not allow a further cut would only delay the copies that do.
     if (pays && state.heldByCheckpoint && state.undropped.size <= UNDROPPED) {
       this.checkpointedAt = this.owner.appliedBytes;
+      this.checkpointedIn = this.period;
       if (copied) this.overhead += known;
       return this.checkpoint(urgent);
     }

@@ -32,12 +32,14 @@ class Shard {
   /** Forwarded, and not yet in the other shard's log. */
   readonly forwarding: (() => void)[] = [];
   private readonly thrift: Partial<Thrift>;
+  private readonly number: number;
   owner: Owner;
   upkeep: Upkeep;
   private results = 0;
 
-  constructor(thrift: Partial<Thrift>) {
+  constructor(thrift: Partial<Thrift>, number = 0) {
     this.thrift = thrift;
+    this.number = number;
     this.owner = this.start();
     this.upkeep = new Upkeep(this.owner, this.log, this.clock, RETENTION, thrift);
   }
@@ -47,6 +49,7 @@ class Shard {
     const owner = new Owner(
       ownerOptions({
         clock,
+        shard: this.number,
         log: this.log,
         metrics: this.metrics,
         forward: (_destination, _source, _parcels, done) => this.forwarding.push(() => done(undefined)),
@@ -66,7 +69,7 @@ class Shard {
   }
 
   private append(bytes: Uint8Array): void {
-    this.log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
+    this.log.append(this.number, { subject: 'tasks', bytes, id: '' }, () => {});
     this.clock.advance(100);
   }
 
@@ -116,7 +119,7 @@ class Shard {
   }
 
   get first(): number {
-    return this.log.extent(0).first;
+    return this.log.extent(this.number).first;
   }
 }
 
@@ -272,6 +275,57 @@ describe('the log', () => {
     shard.turns(10);
     shard.restart();
     expect([...shard.tasks.keys()]).toEqual(['b']);
+  });
+});
+
+describe('a log that wants ten seconds between its truncations', () => {
+  /** The seconds in which a shard was truncated that has a task in each of thirty. */
+  function truncations(thrift: Partial<Thrift>, prepare?: (shard: Shard) => void, number = 0): number[] {
+    const shard = new Shard({ ...EAGER, ...thrift }, number);
+    Object.assign(shard.log, { truncateEveryMs: 10_000 });
+    prepare?.(shard);
+    const seconds: number[] = [];
+    for (let second = 0; second < 30; second++) {
+      const { first } = shard;
+      shard.publish({ id: `${second}`, payload: 'x'.repeat(1000) });
+      shard.cancel(`${second}`);
+      shard.upkeep.run();
+      shard.clock.advance(800);
+      if (shard.first > first) seconds.push(second);
+    }
+    return seconds;
+  }
+  const filled = (taken: number) => (shard: Shard) =>
+    jest.spyOn(shard.log, 'fill').mockReturnValue({ taken, limit: 100 });
+
+  test('gets them', () => {
+    expect(truncations({})).toEqual([1, 11, 21]);
+    expect(truncations({}, filled(24))).toEqual([1, 11, 21]);
+  });
+
+  test('gets them at other times for other shards', () => {
+    expect(truncations({}, undefined, 1)).toEqual([1, 6, 16, 26]);
+  });
+
+  test('does not get them if it grows fast', () => {
+    expect(truncations({ restBytes: 3000 }).length).toBeGreaterThanOrEqual(10);
+  });
+
+  test('does not get them if a quarter of its store is taken', () => {
+    expect(truncations({}, filled(25))).toHaveLength(29);
+  });
+
+  test('becomes short when nothing more comes, and does not wait between its rounds of copies', () => {
+    const shard = new Shard({ checkpointBytes: Infinity, wasteBytes: 2000 });
+    Object.assign(shard.log, { truncateEveryMs: 10_000 });
+    for (let number = 0; number < 20; number++) {
+      shard.publish({ id: `old ${number}`, payload: 'x'.repeat(200) });
+      shard.publish({ id: `${number}`, payload: 'x'.repeat(5000) });
+      shard.cancel(`${number}`);
+    }
+    shard.turns(20);
+    expect(shard.log.extent(0).bytes).toBeLessThan(20_000);
+    expect(shard.tasks.size).toBe(20);
   });
 });
 
