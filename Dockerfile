@@ -27,5 +27,5 @@ USER 65532:65532
 EXPOSE 50051 8080
 # Kubernetes asks /healthz and /readyz itself.
 HEALTHCHECK NONE
-ENTRYPOINT ["node", "--initial-old-space-size=256", "dist/cli/main.js"]
+ENTRYPOINT ["node", "--initial-old-space-size=256", "--concurrent-turbofan-max-threads=1", "dist/cli/main.js"]
 CMD ["serve"]

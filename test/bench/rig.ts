@@ -19,6 +19,8 @@ const ROOMY = [
 
 /** The same heap as for the command `agenthub`. Without it, a busy process looks for garbage several times a second. */
 export const HEAP = '--initial-old-space-size=256';
+/** As many threads for V8's compiler as the command `agenthub` has. */
+const COMPILER = '--concurrent-turbofan-max-threads=1';
 
 /** Options of a {@link Rig}. */
 export interface RigOptions {
@@ -64,7 +66,7 @@ export class Rig {
   ): Promise<T> {
     const dir = mkdtempSync(join(this.folder, 'broker-'));
     const profiling = this.profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${this.profile}`];
-    const child = new Child<BrokerCalls>('broker/main.ts', ['--expose-gc', HEAP, ...profiling]);
+    const child = new Child<BrokerCalls>('broker/main.ts', ['--expose-gc', HEAP, COMPILER, ...profiling]);
     try {
       const { grpc, http } = await child.ask('start', { 'data-dir': dir, ...flags });
       return await use({ child, port: grpc, httpPort: http });
@@ -90,7 +92,7 @@ export class Rig {
 
   /** Runs `use` with a bare grpc-js peer. */
   async bare<T>(use: (child: Child<BareCalls>) => Promise<T>): Promise<T> {
-    const child = new Child<BareCalls>('bare/main.ts', [HEAP]);
+    const child = new Child<BareCalls>('bare/main.ts', [HEAP, COMPILER]);
     try {
       return await use(child);
     } finally {

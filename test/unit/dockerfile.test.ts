@@ -15,7 +15,7 @@ describe('the Dockerfile', () => {
   test('starts the same programs, in the same way, as the image that tests run on Kubernetes', () => {
     const { Entrypoint, Cmd, Env, User, WorkingDir } = AGENTHUB_CONFIG;
     expect(said('ENTRYPOINT').map((text) => JSON.parse(text) as unknown)).toEqual([Entrypoint]);
-    expect(readFileSync(join(ROOT, 'agenthub'), 'utf8')).toContain(` ${Entrypoint[1]} `);
+    expect(readFileSync(join(ROOT, 'agenthub'), 'utf8')).toContain(` ${Entrypoint.slice(1, -1).join(' ')} `);
     expect(said('CMD').map((text) => JSON.parse(text) as unknown)).toEqual([Cmd]);
     expect(said('USER')).toEqual([User]);
     expect(said('WORKDIR')).toEqual([WorkingDir]);
