@@ -91,7 +91,7 @@ export interface Log {
   readonly copies?: number;
   /** Whether an append is on its way at once. Default: it waits for the others of this turn of the event loop. */
   readonly sendsAtOnce?: boolean;
-  /** If each truncation holds up appends: the milliseconds that should lie between two of a shard. Default: none. */
+  /** If each truncation holds up appends: a shard should have only one in this many milliseconds. Default: none. */
   readonly truncateEveryMs?: number | undefined;
   /** The number of shards, which {@link grow} can increase. */
   readonly shards: number;

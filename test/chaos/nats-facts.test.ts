@@ -14,7 +14,7 @@ const SHARDS = 4;
 const BROKERS = 3;
 /** How many bytes pass through the log: make chaos PASS_MIB=2000. */
 const PASS = Number(process.env['PASS_MIB'] ?? 100) * MIB;
-/** The most bytes that all streams together may hold, except for those of the last second. */
+/** The most bytes that all streams together may hold, except for those of the last seconds. */
 const BOUND = 32 * MIB;
 const PAYLOAD = Buffer.alloc(20_000, 'x');
 /** How often NATS must report the same size before it counts as quiet. */
@@ -110,7 +110,7 @@ test(`streams and consumers stay as many as they were, whoever comes and goes, a
     sent += outcomes.filter(({ error }) => !error).length;
     // Few tasks are on their way at a time, so everything else that is stored is what truncation has left.
     await until(() => sent - done < 200);
-    // Logs are cut about once a second. In that time a fast machine writes more than the bound.
+    // Seconds pass between two cuts of a log. In that time a fast machine writes more than the bound.
     await until(async () => {
       const stored = storedBytes(await streamsOf(jsm));
       most = Math.max(most, stored);

@@ -148,8 +148,8 @@ export class Upkeep {
     return truncateEveryMs && Math.floor(this.clock.elapsed() / truncateEveryMs + this.owner.shard / shards);
   }
 
-  /** Whether the next checkpoint, and with it the next truncation, waits for the next period. */
-  private get rests(): boolean {
+  /** Whether a checkpoint, and the truncation after it, should wait for the next period. Copies never wait. */
+  private get isTooSoon(): boolean {
     const { period, owner } = this;
     if (period === undefined || period !== this.checkpointedIn || this.copyUntil > 0) return false;
     const { taken, limit } = this.log.fill(owner.shard);
@@ -229,7 +229,6 @@ export class Upkeep {
       this.cutAt = cut;
       this.log.truncate(shard, cut);
     }
-    if (!urgent && this.rests) return;
     const extent = this.log.extent(shard);
     const { known } = this;
     // The contents of the last checkpoint are not wasted, and copying tasks does not reduce them.
@@ -251,7 +250,8 @@ export class Upkeep {
       (!copying && isWorth && (urgent || waste >= known * 2));
     if (copied || !isWorth) this.copyBelow = 0;
     // A checkpoint that does not allow a further cut would only delay the copies that do.
-    if (pays && state.heldByCheckpoint && state.undropped.size <= UNDROPPED) {
+    const helps = state.heldByCheckpoint && state.undropped.size <= UNDROPPED;
+    if (pays && helps && (urgent || !this.isTooSoon)) {
       this.checkpointedAt = this.owner.appliedBytes;
       this.checkpointedIn = this.period;
       if (copied) this.overhead += known;

@@ -210,6 +210,8 @@ interface Pending {
 export class ReplicatedLogEnd implements Log {
   readonly durability = 'replicated';
   readonly sendsAtOnce = true;
+  /** Shorter than for NATS, so that the logs are cut often in a short story. */
+  readonly truncateEveryMs = 1000;
   readonly generation = '0123456789abcdef0123456789abcdef';
   readonly shards: number;
   readonly options: EndOptions;

@@ -143,6 +143,7 @@ export class TappedLog implements Log {
   readonly durability: Log['durability'];
   readonly shards: number;
   readonly sendsAtOnce: boolean;
+  readonly truncateEveryMs: number | undefined;
   private readonly log: Log;
   private readonly life: Life;
   private readonly tap: Tap;
@@ -154,6 +155,7 @@ export class TappedLog implements Log {
     this.durability = log.durability;
     this.shards = log.shards;
     this.sendsAtOnce = log.sendsAtOnce === true;
+    this.truncateEveryMs = log.truncateEveryMs;
     this.generation = log.generation;
   }
 

@@ -315,6 +315,18 @@ describe('a log that wants ten seconds between its truncations', () => {
     expect(truncations({}, filled(25))).toHaveLength(29);
   });
 
+  test('does not grow for a backlog that is worked off slowly', () => {
+    const shard = new Shard({ checkpointBytes: 2000, checkpointShare: 0, wasteBytes: 2000 });
+    Object.assign(shard.log, { truncateEveryMs: 10_000 });
+    for (let number = 0; number < 60; number++) shard.publish({ id: `old ${number}` });
+    for (let second = 0; second < 150; second++) {
+      shard.publish({ id: `${second}`, payload: 'x'.repeat(10_000) });
+      shard.cancel(`${second}`, ...(second % 3 === 0 ? [`old ${second / 3}`] : []));
+      shard.turns();
+    }
+    expect(shard.log.extent(0).bytes).toBeLessThan(30 * 10_000);
+  });
+
   test('becomes short when nothing more comes, and does not wait between its rounds of copies', () => {
     const shard = new Shard({ checkpointBytes: Infinity, wasteBytes: 2000 });
     Object.assign(shard.log, { truncateEveryMs: 10_000 });
