@@ -31,8 +31,11 @@ import { part } from '../support/proto.ts';
 import { ServeProcess } from '../support/serve.ts';
 
 const BUFFER_MIB = 32;
-/** What a broker that is attacked may take beside what it needs anyway; without limits it takes gigabytes. */
-const SPARE_MIB = 256;
+/**
+ * What a broker that is attacked may take beside what it needs anyway. Most of it is garbage that was not collected yet:
+ * many connections leave 90 to 260 MiB, and hold 380 without their limit.
+ */
+const SPARE_MIB = 320;
 const MIB = 2 ** 20;
 const PING = frame(Frame.ping, 0, 0, Buffer.alloc(8));
 

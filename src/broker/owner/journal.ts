@@ -252,6 +252,7 @@ export class Journal {
     this.keep(head);
   }
 
+  /** A loop, because with `map` V8 discarded the compiled {@link flush} again and again when a prologue came. */
   private writePrologues(record: OwnerRecordWriter, waiters: Waiter[]): void {
     for (const { write, done } of this.prologues.splice(0)) {
       write(record);
