@@ -31,11 +31,8 @@ import { part } from '../support/proto.ts';
 import { ServeProcess } from '../support/serve.ts';
 
 const BUFFER_MIB = 32;
-/**
- * What a broker that is attacked may take beside what it needs anyway. Most of it is garbage that was not collected yet:
- * many connections leave 90 to 260 MiB, and hold 380 without their limit.
- */
-const SPARE_MIB = 320;
+/** What a broker that is attacked may take beside what it needs anyway; without limits it takes gigabytes. */
+const SPARE_MIB = 256;
 const MIB = 2 ** 20;
 const PING = frame(Frame.ping, 0, 0, Buffer.alloc(8));
 
@@ -260,7 +257,8 @@ describe('who takes memory', () => {
   test('with many connections loses the largest of them', async () => {
     await meets('grpc.maxBufferBytes', async () => {
       const connections = await Promise.all(Array.from({ length: 60 }, () => attacker()));
-      for (const connection of connections) void hoard(connection, 3);
+      // In turn, so that the memory does not depend on how much is on its way when it is measured.
+      for (const connection of connections) await hoard(connection, 3);
       await Promise.race(connections.map(({ closed }) => closed));
     });
   });
