@@ -201,9 +201,11 @@ type PublishRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tasks []*Task                `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// The weakest durability that is acceptable.
-	Durability    Durability `protobuf:"varint,2,opt,name=durability,proto3,enum=agenthub.v1.Durability" json:"durability,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Durability Durability `protobuf:"varint,2,opt,name=durability,proto3,enum=agenthub.v1.Durability" json:"durability,omitempty"`
+	// See `Publish.check_duplicates`.
+	CheckDuplicates []uint32 `protobuf:"varint,3,rep,packed,name=check_duplicates,json=checkDuplicates,proto3" json:"check_duplicates,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PublishRequest) Reset() {
@@ -248,6 +250,13 @@ func (x *PublishRequest) GetDurability() Durability {
 		return x.Durability
 	}
 	return Durability_DURABILITY_UNSPECIFIED
+}
+
+func (x *PublishRequest) GetCheckDuplicates() []uint32 {
+	if x != nil {
+		return x.CheckDuplicates
+	}
+	return nil
 }
 
 type PublishResponse struct {
@@ -309,7 +318,7 @@ type TaskView struct {
 	// When it may be delivered, if it is delayed.
 	NotBeforeMs int64 `protobuf:"varint,10,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
 	DeadlineMs  int64 `protobuf:"varint,11,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
-	// The session and the agent that hold it, if it is running.
+	// The session and the agent that hold it, if it is running. For a dead letter, `executor` made the last attempt.
 	SessionId string `protobuf:"bytes,12,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Executor  string `protobuf:"bytes,13,opt,name=executor,proto3" json:"executor,omitempty"`
 	// For dead letters: the reason and the last error.
@@ -328,7 +337,9 @@ type TaskView struct {
 	// What it waits for, if it is queued or delayed.
 	WaitsFor WaitCause `protobuf:"varint,22,opt,name=waits_for,json=waitsFor,proto3,enum=agenthub.v1.WaitCause" json:"waits_for,omitempty"`
 	// Set if it repeats. `not_before_ms` is then the next time, and `accepted_at_ms` the last.
-	Repeat        *Repeat `protobuf:"bytes,23,opt,name=repeat,proto3" json:"repeat,omitempty"`
+	Repeat *Repeat `protobuf:"bytes,23,opt,name=repeat,proto3" json:"repeat,omitempty"`
+	// For dead letters: the stack trace of the last error, if the worker sent one.
+	DeadStack     string `protobuf:"bytes,24,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -522,6 +533,13 @@ func (x *TaskView) GetRepeat() *Repeat {
 		return x.Repeat
 	}
 	return nil
+}
+
+func (x *TaskView) GetDeadStack() string {
+	if x != nil {
+		return x.DeadStack
+	}
+	return ""
 }
 
 type GetTaskRequest struct {
@@ -1777,14 +1795,15 @@ var File_agenthub_v1_broker_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
-	"\x18agenthub/v1/broker.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\x1a\x16agenthub/v1/task.proto\"r\n" +
+	"\x18agenthub/v1/broker.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\x1a\x16agenthub/v1/task.proto\"\x9d\x01\n" +
 	"\x0ePublishRequest\x12'\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x11.agenthub.v1.TaskR\x05tasks\x127\n" +
 	"\n" +
 	"durability\x18\x02 \x01(\x0e2\x17.agenthub.v1.DurabilityR\n" +
-	"durability\"<\n" +
+	"durability\x12)\n" +
+	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xa5\x06\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xc4\x06\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -1814,7 +1833,9 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x04task\x18\x14 \x01(\v2\x11.agenthub.v1.TaskR\x04task\x12\"\n" +
 	"\rheld_since_ms\x18\x15 \x01(\x03R\vheldSinceMs\x123\n" +
 	"\twaits_for\x18\x16 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\bwaitsFor\x12+\n" +
-	"\x06repeat\x18\x17 \x01(\v2\x13.agenthub.v1.RepeatR\x06repeat\"\xa7\x01\n" +
+	"\x06repeat\x18\x17 \x01(\v2\x13.agenthub.v1.RepeatR\x06repeat\x12\x1d\n" +
+	"\n" +
+	"dead_stack\x18\x18 \x01(\tR\tdeadStack\"\xa7\x01\n" +
 	"\x0eGetTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12!\n" +

@@ -465,9 +465,13 @@ type Publish struct {
 	Batch uint64  `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`
 	Tasks []*Task `protobuf:"bytes,2,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// The weakest durability that is acceptable. A broker that can't provide it refuses the batch.
-	Durability    Durability `protobuf:"varint,3,opt,name=durability,proto3,enum=agenthub.v1.Durability" json:"durability,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Durability Durability `protobuf:"varint,3,opt,name=durability,proto3,enum=agenthub.v1.Durability" json:"durability,omitempty"`
+	// Indexes of the tasks for which the ack should say whether their id was already in use. The check delays the ack
+	// until the owner of the mailbox has read the task, so list only ids that the caller chose. Leave this empty when
+	// sending a batch again, because the first copy may have been accepted.
+	CheckDuplicates []uint32 `protobuf:"varint,4,rep,packed,name=check_duplicates,json=checkDuplicates,proto3" json:"check_duplicates,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Publish) Reset() {
@@ -521,6 +525,13 @@ func (x *Publish) GetDurability() Durability {
 	return Durability_DURABILITY_UNSPECIFIED
 }
 
+func (x *Publish) GetCheckDuplicates() []uint32 {
+	if x != nil {
+		return x.CheckDuplicates
+	}
+	return nil
+}
+
 type PublishAck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Batch uint64                 `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`
@@ -531,7 +542,12 @@ type PublishAck struct {
 	// The ids that the broker generated for tasks without one.
 	Assigned []*AssignedId `protobuf:"bytes,4,rep,name=assigned,proto3" json:"assigned,omitempty"`
 	// For broadcasts: how many mailboxes got a copy, by task. 0 is a valid answer, not an error.
-	Recipients    []*Recipients `protobuf:"bytes,5,rep,name=recipients,proto3" json:"recipients,omitempty"`
+	Recipients []*Recipients `protobuf:"bytes,5,rep,name=recipients,proto3" json:"recipients,omitempty"`
+	// Indexes from `check_duplicates` of the tasks that were dropped, because their id was already in use.
+	Duplicates []uint32 `protobuf:"varint,6,rep,packed,name=duplicates,proto3" json:"duplicates,omitempty"`
+	// Indexes from `check_duplicates` of the tasks that are new. For an accepted task in neither list the answer is
+	// unknown: the owner of its mailbox was unreachable, or it is a broadcast.
+	Created       []uint32 `protobuf:"varint,7,rep,packed,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -597,6 +613,20 @@ func (x *PublishAck) GetAssigned() []*AssignedId {
 func (x *PublishAck) GetRecipients() []*Recipients {
 	if x != nil {
 		return x.Recipients
+	}
+	return nil
+}
+
+func (x *PublishAck) GetDuplicates() []uint32 {
+	if x != nil {
+		return x.Duplicates
+	}
+	return nil
+}
+
+func (x *PublishAck) GetCreated() []uint32 {
+	if x != nil {
+		return x.Created
 	}
 	return nil
 }
@@ -974,8 +1004,10 @@ type Failed struct {
 	// Overrides the back-off, in milliseconds.
 	RetryAfterMs uint32 `protobuf:"varint,3,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	// Sent to the requester. If it is text, the dead letter has it, too, below the error: 4,096 characters of both.
-	Payload       []byte `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
-	ContentType   string `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	Payload     []byte `protobuf:"bytes,4,opt,name=payload,proto3" json:"payload,omitempty"`
+	ContentType string `protobuf:"bytes,5,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// The stack trace. The dead letter keeps up to 8,192 characters of it; the requester's result does not include it.
+	Stack         string `protobuf:"bytes,6,opt,name=stack,proto3" json:"stack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1041,6 +1073,13 @@ func (x *Failed) GetPayload() []byte {
 func (x *Failed) GetContentType() string {
 	if x != nil {
 		return x.ContentType
+	}
+	return ""
+}
+
+func (x *Failed) GetStack() string {
+	if x != nil {
+		return x.Stack
 	}
 	return ""
 }
@@ -1994,6 +2033,9 @@ func (x *Attached) GetRefusal() *Refusal {
 }
 
 // Tells the client to stop working on a lease: it was cancelled, has expired, or belongs to somebody else now.
+//
+// When the work has stopped, the client settles the lease with `Released`. The broker refuses that settlement as too
+// late, but frees the task's slot in the throttle of its mailbox. Without a settlement the slot is freed after 10 s.
 type Abort struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         []byte                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -2274,13 +2316,14 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x06Detach\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +
-	"attachment\"\x81\x01\n" +
+	"attachment\"\xac\x01\n" +
 	"\aPublish\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12'\n" +
 	"\x05tasks\x18\x02 \x03(\v2\x11.agenthub.v1.TaskR\x05tasks\x127\n" +
 	"\n" +
 	"durability\x18\x03 \x01(\x0e2\x17.agenthub.v1.DurabilityR\n" +
-	"durability\"\xf9\x01\n" +
+	"durability\x12)\n" +
+	"\x10check_duplicates\x18\x04 \x03(\rR\x0fcheckDuplicates\"\xb3\x02\n" +
 	"\n" +
 	"PublishAck\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x127\n" +
@@ -2291,7 +2334,11 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\bassigned\x18\x04 \x03(\v2\x17.agenthub.v1.AssignedIdR\bassigned\x127\n" +
 	"\n" +
 	"recipients\x18\x05 \x03(\v2\x17.agenthub.v1.RecipientsR\n" +
-	"recipients\"2\n" +
+	"recipients\x12\x1e\n" +
+	"\n" +
+	"duplicates\x18\x06 \x03(\rR\n" +
+	"duplicates\x12\x18\n" +
+	"\acreated\x18\a \x03(\rR\acreated\"2\n" +
 	"\n" +
 	"AssignedId\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x0e\n" +
@@ -2322,13 +2369,14 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\aheaders\x18\x03 \x03(\v2#.agenthub.v1.Completed.HeadersEntryR\aheaders\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9f\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb5\x01\n" +
 	"\x06Failed\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\tR\x05error\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12$\n" +
 	"\x0eretry_after_ms\x18\x03 \x01(\rR\fretryAfterMs\x12\x18\n" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12!\n" +
-	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\"%\n" +
+	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x12\x14\n" +
+	"\x05stack\x18\x06 \x01(\tR\x05stack\"%\n" +
 	"\bReleased\x12\x19\n" +
 	"\bafter_ms\x18\x01 \x01(\rR\aafterMs\"Y\n" +
 	"\x06Settle\x12\x14\n" +
