@@ -43,11 +43,20 @@ packages: install ## Write the packages for npm, with and without the broker, an
 	@ls *.whl
 
 ##@ Prove it
-.PHONY: test check sim chaos operator-test obs-test bench bench-compare
+.PHONY: test e2e e2e-suites check sim chaos operator-test operator-test-oldest obs-test bench bench-compare
 
-# Building the API server takes minutes, so it is built for those tests alone that need it.
-test: install lint-tools nats-server $(if $(and $(TESTS),$(if $(or $(findstring operator,$(TESTS)),$(findstring chart,$(TESTS))),,x)),,kube-apiserver) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
+# Building the API server takes minutes, so a selection of tests gets it only if the selection names its users.
+KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
+
+test: install lint-tools nats-server $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
+
+e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
+	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,operator-test-oldest)
+	@echo 'All long suites pass.'
+
+e2e-suites: install nats-server .tools/bin/nats-server-2.10 prometheus $(KUBE_FOR_TESTS)
+	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
 check: install lint-tools ## Check types, style, formatting, imports, unused code and generated files
 	@$(MAKE) --keep-going --jobs=2 --output-sync=target types lint formatted imports unused protos generated python go
@@ -61,6 +70,10 @@ chaos: install nats-server ## Kill real brokers and NATS servers under load and 
 
 operator-test: install kube-apiserver ## Test the operator on a real API server, with faults
 	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
+
+operator-test-oldest: install kube-apiserver .tools/bin/kube-apiserver-oldest ## The same on the oldest supported API server
+	@$(OWN) KUBE_APISERVER=$(CURDIR)/.tools/bin/kube-apiserver-oldest \
+	  exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
 
 obs-test: install nats-server prometheus ## Test alerts and dashboards with a real Prometheus, on a cluster with faults
 	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/obs
@@ -233,12 +246,20 @@ tools/lint/node_modules/.installed: tools/lint/package.json tools/lint/package-l
 .PHONY: nats-server
 nats-server: .tools/bin/nats-server
 
-# The version in tools/nats/go.mod, built from source: the same on every machine.
+# Built from source, in the version of a go.mod: the same on every machine. Replicated streams need a newer series than
+# 2.10, which is built to test that.
 .tools/bin/nats-server: tools/nats/go.mod tools/nats/go.sum
-	@command -v go >/dev/null || { echo 'The tests need a NATS server, and building it needs Go: https://go.dev/dl' >&2; exit 1; }
-	@echo 'Building nats-server: some minutes the first time.'
-	@cd tools/nats && CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o $(CURDIR)/$@ github.com/nats-io/nats-server/v2
-	@touch $@
+	$(build-nats)
+
+.tools/bin/nats-server-2.10: tools/nats-2.10/go.mod tools/nats-2.10/go.sum
+	$(build-nats)
+
+define build-nats
+@command -v go >/dev/null || { echo 'The tests need a NATS server, and building it needs Go: https://go.dev/dl' >&2; exit 1; }
+@echo 'Building $(@F): some minutes the first time.'
+@cd $(<D) && CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o $(CURDIR)/$@ github.com/nats-io/nats-server/v2
+@touch $@
+endef
 
 .PHONY: prometheus
 prometheus: .tools/bin/prometheus .tools/bin/promtool
@@ -260,9 +281,14 @@ kube-apiserver: .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm
 	@tools/kube/build.sh kube-apiserver
 	@touch .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm
 
+.tools/bin/kube-apiserver-oldest: $(wildcard tools/kube-oldest/*)
+	@echo 'Building the oldest supported kube-apiserver: five minutes the first time.'
+	@tools/kube-oldest/build.sh
+	@touch $@
+
 .PHONY: help
 help:
 	@echo 'AgentHub: a message broker for AI agents. It needs git, make, Node 20 or newer, and npm; its tests also Go and Python 3.11.'
 	@awk 'BEGIN { FS = ":.*## " } \
 	  /^##@/ { printf "\n%s\n", substr($$0, 5) } \
-	  /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
+	  /^[a-z0-9-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' Makefile

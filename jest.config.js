@@ -1,3 +1,12 @@
+/** Suites that take minutes, or need an idle machine or a Prometheus. `make e2e` runs them; `make test` does not. */
+export const LONG_SUITES = [
+  'test/e2e/',
+  'test/obs/',
+  'test/chaos/high-water.test.ts',
+  'test/chaos/replicas.test.ts',
+  'test/operator/operator.test.ts',
+];
+
 /** Node strips the types itself: nothing is transformed, and stack traces need no source maps. */
 export default {
   testEnvironment: 'node',
@@ -5,15 +14,11 @@ export default {
   extensionsToTreatAsEsm: ['.ts'],
   roots: ['<rootDir>/src', '<rootDir>/test'],
   testMatch: ['<rootDir>/test/**/*.test.ts'],
-  // They need root and minutes, a machine that does little else, or a Prometheus: make kube-test, make chaos,
-  // make operator-test, make obs-test.
+  // test/kube needs root: `make kube-test`.
   testPathIgnorePatterns: [
     '/node_modules/',
     '<rootDir>/test/kube/',
-    '<rootDir>/test/obs/',
-    '<rootDir>/test/chaos/high-water.test.ts',
-    '<rootDir>/test/chaos/replicas.test.ts',
-    '<rootDir>/test/operator/operator.test.ts',
+    ...LONG_SUITES.map((path) => `<rootDir>/${path}`),
   ],
   // It ends what hangs, and is no measure of speed: a busy machine may be many times slower than a quiet one.
   testTimeout: 60_000,

@@ -38,8 +38,8 @@ describe('the documents', () => {
   });
 
   test('name targets that make knows', () => {
-    const targets = new Set(read('Makefile').match(/^[a-z][a-z-]*(?=:)/gm));
-    expect(unknown(/\bmake ([a-z][a-z-]*)/g, (target) => targets.has(target))).toEqual([]);
+    const targets = new Set(read('Makefile').match(/^[a-z][a-z0-9-]*(?=:)/gm));
+    expect(unknown(/\bmake ([a-z][a-z0-9-]*)/g, (target) => targets.has(target))).toEqual([]);
   });
 
   test('name commands that the command line knows', () => {
