@@ -12,7 +12,7 @@ const schema = z.object({
   /** The image of brokers, unless their cluster names one. */
   AGENTHUB_OPERATOR_BROKER_IMAGE: z.string().min(1).default('agenthub:0.1.0'),
   /** The image of NATS servers, unless their cluster names one. */
-  AGENTHUB_OPERATOR_NATS_IMAGE: z.string().min(1).default('nats:2.12-alpine'),
+  AGENTHUB_OPERATOR_NATS_IMAGE: z.string().min(1).default('nats:2.15-alpine'),
   AGENTHUB_OPERATOR_LOG_LEVEL: z.enum(['debug', 'info', 'warn', 'error']).default('info'),
   /** Port of `/healthz`, `/readyz` and `/metrics`; 0: any free one. */
   AGENTHUB_OPERATOR_HTTP_PORT: z.coerce.number().int().min(0).max(65_535).default(8081),

@@ -9,8 +9,8 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The default image of a cluster's NATS servers.
-natsImage: nats:2.12-alpine
+# The image of a new cluster's NATS servers. A running cluster keeps its image until spec.nats.managed.image is set.
+natsImage: nats:2.15-alpine
 
 cluster:
   # Whether to create a BrokerCluster, too.
