@@ -120,7 +120,7 @@ export class TaskInfo {
   readonly acceptedAtMs: number;
   readonly notBeforeMs: number | undefined;
   readonly deadlineMs: number | undefined;
-  /** The session and the agent that hold it, if it is running. */
+  /** The session and the agent that hold it, if it is running. For a dead letter, `executor` made the last attempt. */
   readonly sessionId: string;
   readonly executor: string;
   readonly heldSinceMs: number | undefined;
@@ -131,6 +131,8 @@ export class TaskInfo {
   /** Why the broker gave up on it, and when. */
   readonly deadReason: string;
   readonly deadError: string;
+  /** The stack trace of the last error, if the worker sent one. */
+  readonly deadStack: string;
   readonly deadAtMs: number | undefined;
   readonly payloadBytes: number;
   readonly shard: number;
@@ -159,6 +161,7 @@ export class TaskInfo {
     this.repeat = view.repeat && { cron: view.repeat.cron, timeZone: view.repeat.timeZone || 'UTC' };
     this.deadReason = view.deadReason;
     this.deadError = view.deadError;
+    this.deadStack = view.deadStack;
     this.deadAtMs = Number(view.deadAtMs) || undefined;
     this.payloadBytes = view.payloadBytes;
     this.shard = view.shard;

@@ -1,10 +1,12 @@
-import { isIPv6 } from 'node:net';
 import type { Tracer } from '@opentelemetry/api';
-import { HubError } from '../std/errors.ts';
+import type { Environment } from '../std/broker-address.ts';
+import { brokerAddressesFromEnv } from '../std/broker-address.ts';
+import type { HubError } from '../std/errors.ts';
 import { silent } from '../std/logger.ts';
 import { systemClock, systemRandom } from '../std/system.ts';
 import { bad, checkNames, checkWait, names } from './checks.ts';
 import type { TlsOptions } from './dial.ts';
+import { withEnvironment } from './environment.ts';
 import type { Token } from './grpc.ts';
 import { GrpcTransport } from './grpc.ts';
 import { Hub } from './hub.ts';
@@ -13,11 +15,11 @@ import { warnings } from './logger.ts';
 import type { SessionState } from './session.ts';
 import { clientTraces } from './traces.ts';
 
-/** How to reach AgentHub. Times are in milliseconds. */
+/** How to reach AgentHub. Times are in milliseconds. `address`, `token`, `tls` and `namespace` default to `env`. */
 export interface ConnectOptions {
   /**
-   * A host, a host and port, or any other gRPC target; in a cluster without a load balancer several of them, separated by
-   * commas. Default: `localhost:50051`.
+   * A host, `host:port`, `grpc://host:port`, or any other gRPC target; in a cluster without a load balancer several of
+   * them, separated by commas. Default: {@link addressFromEnv}.
    */
   readonly address?: string | undefined;
   /** Name of your agent: the default requester of its tasks, and the default name of its workers. */
@@ -34,6 +36,11 @@ export interface ConnectOptions {
   readonly tls?: TlsOptions | (() => TlsOptions) | undefined;
   /** The namespace to work in, for administrators of the default namespace. */
   readonly namespace?: string | undefined;
+  /**
+   * The `AGENTHUB_CLIENT_*` and `AGENTHUB_BROKER_*` variables, which supply the options that are not given; `{}`
+   * ignores the environment. Default: `process.env`.
+   */
+  readonly env?: Environment | undefined;
   /** Name and version of your program, shown to people. */
   readonly client?: string | undefined;
   /** Largest frame to receive, in bytes. Default: 64 MiB. */
@@ -61,6 +68,7 @@ const CONNECT = names<ConnectOptions>({
   token: true,
   tls: true,
   namespace: true,
+  env: true,
   client: true,
   maxFrameBytes: true,
   maxUnacknowledgedBytes: true,
@@ -71,7 +79,6 @@ const CONNECT = names<ConnectOptions>({
   onStateChange: true,
 });
 
-const DEFAULT_PORT = '50051';
 const DIAL_MS = 5_000;
 const CALL_MS = 30_000;
 const MIB = 1024 * 1024;
@@ -90,10 +97,11 @@ export async function connect(options: ConnectOptions = {}): Promise<Hub> {
   const { logger = warnings } = options;
   checkWait(options.connectTimeoutMs, 'connectTimeoutMs');
   checkWait(options.publishTimeoutMs, 'publishTimeoutMs');
-  const { token, namespace, tls, maxFrameBytes = 64 * MIB } = options;
+  const { env = process.env, maxFrameBytes = 64 * MIB } = options;
+  const { targets, token, namespace, tls } = withEnvironment(options, env);
   const transport = new GrpcTransport({ clock: systemClock, token, namespace, tls, maxFrameBytes });
   const hub = new Hub(transport, {
-    address: targetsOf(options.address ?? 'localhost').join(','),
+    address: rotated(targets).join(','),
     agent: options.agent ?? '',
     client: options.client ?? 'agenthub-js',
     dialMs: DIAL_MS,
@@ -113,40 +121,18 @@ export async function connect(options: ConnectOptions = {}): Promise<Hub> {
   return hub;
 }
 
-/** The gRPC targets for an address, in an order that spreads programs over the brokers. */
-function targetsOf(address: string): string[] {
-  const targets = address.split(',').map((one) => targetOf(one.trim()));
+/** Rotates the targets by a random amount, which spreads programs over the brokers. */
+function rotated(targets: readonly string[]): string[] {
   const first = Math.floor(systemRandom.float() * targets.length);
   return [...targets.slice(first), ...targets.slice(0, first)];
 }
 
-/** The gRPC target for `address`, with the default port if it names none. */
-function targetOf(address: string): string {
-  if (address === '' || /^https?:/i.test(address)) {
-    const message = `address must be a host and a port, such as localhost:${DEFAULT_PORT}, not "${address}"`;
-    throw new HubError('invalid', message, { field: 'address' });
-  }
-  const bare = address.replace(/^\[(.*)\]$/, '$1');
-  if (isIPv6(bare)) return `[${bare}]:${DEFAULT_PORT}`;
-  return /[:/]/.test(address) ? address : `${address}:${DEFAULT_PORT}`;
-}
-
 /**
- * The address in the environment: `AGENTHUB_BROKER_ADDR` (a host, or host and port) and `AGENTHUB_BROKER_PORT`; by
- * default `localhost:50051`.
+ * The address that `connect` uses by default: `AGENTHUB_CLIENT_HOST` or `AGENTHUB_BROKER_ADDR`, with
+ * `AGENTHUB_CLIENT_PORT` or `AGENTHUB_BROKER_PORT`; without them `localhost:50051`.
  *
- * @throws HubError `invalid` if the port is not a port number.
+ * @throws HubError `invalid`, naming the variable.
  */
-export function addressFromEnv(env: Readonly<Record<string, string | undefined>>): string {
-  const host = env['AGENTHUB_BROKER_ADDR'] || 'localhost';
-  const port = env['AGENTHUB_BROKER_PORT'];
-  // A name, or an IPv6 address in brackets, that already has a port.
-  if (!port && /^(\[.*\]|[^:]*):\d+$/.test(host)) return host;
-  if (port && !/^\d{1,5}$/.test(port)) {
-    throw new HubError('invalid', `AGENTHUB_BROKER_PORT must be a port number, not "${port}"`, {
-      field: 'AGENTHUB_BROKER_PORT',
-    });
-  }
-  const name = host.includes(':') && !host.startsWith('[') ? `[${host}]` : host;
-  return `${name}:${port || DEFAULT_PORT}`;
+export function addressFromEnv(env: Environment): string {
+  return brokerAddressesFromEnv(env).join(',');
 }

@@ -23,6 +23,11 @@ export interface TaskHandle {
   readonly durability: Durability;
   /** Broadcasts: how many mailboxes got a copy. Otherwise undefined. */
   readonly recipients: number | undefined;
+  /**
+   * Whether the task was dropped because its id was already in use; always false for a generated id. Undefined:
+   * unknown, because the task had to be sent again, it is a broadcast, or the owner of its mailbox was unreachable.
+   */
+  readonly duplicate: boolean | undefined;
 }
 
 /** The outcome of one task of a batch. */
@@ -33,6 +38,8 @@ export interface PublishOutcome {
   readonly error: HubError | undefined;
   /** Broadcasts: how many mailboxes got a copy. */
   readonly recipients: number | undefined;
+  /** See {@link TaskHandle.duplicate}. Undefined if the task was refused. */
+  readonly duplicate: boolean | undefined;
 }
 
 /** The outcome of a batch, in its order. */
@@ -154,6 +161,7 @@ export class Publisher {
       mailbox: to,
       error: undefined,
       recipients: undefined,
+      duplicate: undefined,
     }));
     const answers: Promise<number>[] = [];
     for (let from = 0; from < tasks.length;) {
@@ -280,7 +288,13 @@ export class Publisher {
       if (refusal !== undefined) this.refused(single, errorOfRefusal(refusal));
       else {
         const { id, to } = single.task;
-        single.resolve({ id, mailbox: to, durability, recipients: recipients.get(index) });
+        single.resolve({
+          id,
+          mailbox: to,
+          durability,
+          recipients: recipients.get(index),
+          duplicate: undefined,
+        });
       }
     }
   }
