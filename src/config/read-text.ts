@@ -1,23 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { HubError } from '../std/errors.ts';
+import { textIn } from '../std/text.ts';
 
-const UTF_8 = new TextDecoder('utf-8', { fatal: true });
-
-/**
- * The text in a file, without the mark that some editors put before it.
- *
- * @throws HubError `invalid` if it is not UTF-8, such as the UTF-16 that PowerShell writes.
- */
-export function textIn(bytes: Uint8Array): string {
-  try {
-    return UTF_8.decode(bytes);
-  } catch (cause) {
-    throw new HubError('invalid', 'it is not UTF-8; save it in that encoding', { cause });
-  }
-}
+export { textIn };
 
 /**
- * Reads a text file that the user has named.
+ * Reads a text file that the user has named, in any encoding that {@link textIn} accepts.
  *
  * @param what name in error messages, such as `auth.tokensFile: the file a`
  * @throws HubError `invalid` with the reason, if it can't be read.

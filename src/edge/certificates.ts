@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 import type { SecureContextOptions } from 'node:tls';
 import { HubError, toHubError } from '../std/errors.ts';
+import { pemIn } from '../std/text.ts';
 
 /** The paths of the PEM files. */
 export interface TlsFiles {
@@ -108,7 +109,7 @@ export function authoritiesIn(pem: Buffer): readonly X509Certificate[] {
 
 function read(path: string): Buffer | Error {
   try {
-    return readFileSync(path);
+    return Buffer.from(pemIn(readFileSync(path)));
   } catch (cause) {
     // The caller adds the path to the message.
     return new HubError('invalid', (cause as NodeJS.ErrnoException).code ?? toHubError(cause).message, {

@@ -1,9 +1,10 @@
 import { readFile } from 'node:fs/promises';
-import { readText, textIn } from '../config/read-text.ts';
+import { readText } from '../config/read-text.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
+import { textIn } from '../std/text.ts';
 
 /** How often to check a file, in milliseconds. Kubernetes itself takes up to a minute to update one. */
 const LOOK_MS = 1000;

@@ -106,9 +106,9 @@ describe('ways to write it', () => {
     expect(load({ file: file('dots.yaml', 'grpc.port: 7001') }).config.grpc.port).toBe(7001);
   });
 
-  test('a file in another encoding than UTF-8 is refused, and the refusal says so', () => {
-    const other = file('powershell.yaml', Buffer.from('\ufeffshards: 4', 'utf16le'));
-    expect(refusal({ file: other }).message).toMatch(/powershell\.yaml can't be read: it is not UTF-8/);
+  test('a file in Latin-1 is refused with the cause and the line', () => {
+    const other = file('latin.yaml', Buffer.from('shards: 4\n# größer', 'latin1'));
+    expect(refusal({ file: other }).message).toMatch(/latin\.yaml can't be read: it is not UTF-8 \(line 2\)/);
   });
 
   test('a text in a file is taken as it is written, also if it looks like a number', () => {
