@@ -1,6 +1,7 @@
 import type { ThrottleSetting } from '../config/throttle.ts';
 import { parseThrottle, throttles } from '../config/throttle.ts';
 import { advice } from '../config/kinds.ts';
+import { contentLines } from '../config/lines.ts';
 import { Throttles } from '../core/throttles.ts';
 import { HubError } from '../std/errors.ts';
 import type { LiveFileParts } from './live-file.ts';
@@ -57,14 +58,12 @@ export function openThrottles(
 
 /** Reads the throttles from the text of a file, one per line. `#` begins a comment. */
 function readThrottles(text: string, what: string): ThrottleSetting[] {
-  return text.split('\n').flatMap((line, index) => {
-    const written = line.replace(/(^|\s)#.*/, '').trim();
-    if (written === '') return [];
-    const throttle = parseThrottle(written);
+  return contentLines(text).map(({ number, content }) => {
+    const throttle = parseThrottle(content);
     if (throttle) return throttle;
     throw new HubError(
       'invalid',
-      `${what}, line ${index + 1}: ${written} is not accepted; ${advice(throttles)}`,
+      `${what}, line ${number}: ${content} is not accepted; ${advice(throttles)}`,
     );
   });
 }

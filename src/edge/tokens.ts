@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { advice, token as tokenKind } from '../config/kinds.ts';
+import { contentLines } from '../config/lines.ts';
 import { DEFAULT_NAMESPACE } from '../core/namespace.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Principal, Role } from '../trust/principal.ts';
@@ -23,27 +24,18 @@ export function listedTokens(tokens: readonly string[], role: Role): Tokens {
 
 /**
  * Reads a token file. Each line has a token or its hash, optionally followed by a name and groups. `namespace=acme`
- * among them sets the namespace. Lines that begin with `#` are comments.
+ * among them sets the namespace. A `#` at the start of a word begins a comment.
  *
  * @param what the name of the file in error messages.
  * @throws HubError `invalid`, naming the line but never the token.
  */
 export function readTokens(text: string, role: Role, what: string): Tokens {
   const tokens = new Map<string, Principal>();
-  for (const [index, line] of text.split('\n').entries()) {
-    const [shown = '', ...names] = line.trim().split(/\s+/);
-    if (shown === '' || shown.startsWith('#')) continue;
-    const hashed = HASHED.exec(shown)?.[1];
-    if (hashed === undefined && tokenKind.parse(shown) === undefined) {
-      throw new HubError(
-        'invalid',
-        `${what}, line ${index + 1}: the token is not accepted; ${advice(tokenKind)}, or sha256: and the hash of one`,
-      );
-    }
+  for (const { number, content } of contentLines(text)) {
     try {
-      tokens.set(...entryOf(hashed ?? digestOf(shown), names, role));
+      tokens.set(...readLine(content, role));
     } catch (error) {
-      throw new HubError('invalid', `${what}, line ${index + 1}: ${toHubError(error).message}`);
+      throw new HubError('invalid', `${what}, line ${number}: ${toHubError(error).message}`);
     }
   }
   return tokens;
@@ -61,6 +53,21 @@ export function holderOf(tokens: Tokens, token: string): Principal | undefined {
 export function showNamespaces(tokens: Tokens): boolean {
   for (const { namespace } of tokens.values()) if (namespace !== DEFAULT_NAMESPACE) return true;
   return false;
+}
+
+/** Comments in other styles, whose words would otherwise become groups: `// …`, `/* …`, `; …`, `-- …`, `name# …`. */
+const FOREIGN_COMMENT = /\s(\/[/*]|;|--)|[#;]\s/;
+
+function readLine(content: string, role: Role): [string, Principal] {
+  const [token = '', ...words] = content.split(/\s+/);
+  const hashed = HASHED.exec(token)?.[1];
+  if (hashed === undefined && tokenKind.parse(token) === undefined) {
+    const message = `the token is not accepted; ${advice(tokenKind)}, or sha256: and the hash of one`;
+    throw new HubError('invalid', message);
+  }
+  if (FOREIGN_COMMENT.test(content))
+    throw new HubError('invalid', 'a comment must begin with a space and #, or its words would be groups');
+  return entryOf(hashed ?? digestOf(token), words, role);
 }
 
 const NAMESPACE = 'namespace=';
