@@ -28,9 +28,15 @@ export function advice({ accepts, hint }: Pick<AnyKind, 'accepts' | 'hint'>): st
   return hint === '' ? `use ${accepts}` : `use ${accepts} (${hint})`;
 }
 
-/** The items of a list, or of one text separated by commas, without empty ones. */
-export function itemsOf(input: unknown): readonly string[] {
-  const items: readonly unknown[] = Array.isArray(input) ? input : String(input).split(',');
+/** Whether a value is a string, a number or a boolean, as opposed to a list, a map or null. */
+export function isScalar(value: unknown): value is string | number | boolean {
+  return typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean';
+}
+
+/** The non-empty items of a list, or of one text separated by commas. Undefined if an item is not a scalar. */
+export function itemsOf(input: unknown): readonly string[] | undefined {
+  const items: readonly unknown[] = typeof input === 'string' ? input.split(',') : [input].flat();
+  if (!items.every(isScalar)) return undefined;
   return items.map((item) => String(item).trim()).filter((item) => item !== '');
 }
 
@@ -57,7 +63,7 @@ export const texts: Kind<readonly string[]> = {
   hint: 'with commas between them',
   parse: (input) => {
     const list = itemsOf(input);
-    return list.length > 0 ? list : undefined;
+    return list !== undefined && list.length > 0 ? list : undefined;
   },
   format: (list) => withoutLogin(list.join(', ')),
 };
@@ -207,7 +213,7 @@ export const tokens: Kind<readonly string[]> = {
   accepts: 'tokens, each of 16 to 1024 letters, digits and -._~+/=',
   parse: (input) => {
     const list = itemsOf(input);
-    return list.every((item) => TOKEN.test(item)) ? list : undefined;
+    return list?.every((item) => TOKEN.test(item)) ? list : undefined;
   },
   format: (list) => (list.length === 0 ? '' : `(${list.length} hidden)`),
 };

@@ -19,6 +19,7 @@ import {
   tokens,
   UNBOUNDED,
 } from './kinds.ts';
+import { requiredClaims } from './required-claims.ts';
 import { throttles } from './throttle.ts';
 import { formatDuration, formatSize } from './units.ts';
 import type { AnyKind, Kind } from './kinds.ts';
@@ -190,7 +191,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
           adminTokens: key(
             tokens,
             '',
-            'Bearer tokens of administrators. Without any, clients on this machine are administrators.',
+            'Bearer tokens of administrators. Without any, clients that connect from 127.0.0.1 or ::1 are administrators.',
           ),
           adminTokensFile: optional(text, 'File with more of them, in the format of `auth.tokensFile`.'),
           certificates: key(
@@ -208,20 +209,31 @@ export function configSchema(memoryBytes: number, cores = 1) {
           ),
         },
       ),
-      jwt: section('Agents that authenticate with a JWT as their bearer token.', {
-        issuer: optional(text, 'Issuer (`iss`) of the tokens. Without it JWTs are not accepted.'),
-        audience: key(texts, 'agenthub', 'Accepted audiences (`aud`).'),
-        jwks: optional(text, 'Keys of the issuer: a URL, or a file, which is reloaded when it changes.'),
-        caFile: optional(text, 'Authorities that sign the certificate of that URL, PEM.'),
-        clockSkewMs: key(
-          duration(0, HOUR),
-          '30s',
-          'Tolerated difference between the clocks of issuer and broker.',
-        ),
-        nameClaim: key(text, 'sub', 'Claim with the name of the agent.'),
-        groupsClaim: key(text, 'groups', 'Claim with its groups: a string, or a list of strings.'),
-        namespaceClaim: optional(text, 'Claim with its namespace. Without it `auth.namespacesFile` decides.'),
-      }).superRefine((jwt, check) => {
+      jwt: section(
+        'Agents that authenticate with a JWT as their bearer token. Claims may be nested: `realm_access.roles`.',
+        {
+          issuer: optional(text, 'Issuer (`iss`) of the tokens. Without it JWTs are not accepted.'),
+          audience: key(texts, 'agenthub', 'Accepted audiences (`aud`).'),
+          jwks: optional(text, 'Keys of the issuer: a URL, or a file, which is reloaded when it changes.'),
+          caFile: optional(text, 'Authorities that sign the certificate of that URL, PEM.'),
+          clockSkewMs: key(
+            duration(0, HOUR),
+            '30s',
+            'Tolerated difference between the clocks of issuer and broker.',
+          ),
+          requiredClaims: key(
+            requiredClaims,
+            '',
+            'Claims that a token must have, each with one of its accepted values. With a public issuer, set this or `auth.policyFile`.',
+          ),
+          nameClaim: key(text, 'sub', 'Claim with the name of the agent.'),
+          groupsClaim: key(text, 'groups', 'Claim with its groups: a string, or a list of strings.'),
+          namespaceClaim: optional(
+            text,
+            'Claim with its namespace. Without it `auth.namespacesFile` decides.',
+          ),
+        },
+      ).superRefine((jwt, check) => {
         together(check, jwt, 'issuer', 'jwks');
       }),
       serviceAccounts: section(

@@ -33,8 +33,8 @@ export const throttles: Kind<readonly ThrottleSetting[]> = {
   hint: 'such as type:gpt-*=5 or type:crawl=60/1m; 0 pauses',
   parse: (input) => {
     const written = itemsOf(input);
-    const list = written.flatMap((item) => parseThrottle(item) ?? []);
-    return list.length === written.length ? list : undefined;
+    const list = written?.flatMap((item) => parseThrottle(item) ?? []);
+    return list?.length === written?.length ? list : undefined;
   },
   format: (list) =>
     list

@@ -3,9 +3,12 @@ import { request as httpRequest } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import { createLocalJWKSet, createRemoteJWKSet, customFetch, errors } from 'jose';
+import { readText } from '../config/read-text.ts';
+import { withoutLogin } from '../std/address.ts';
 import type { Clock } from '../std/clock.ts';
-import { toHubError } from '../std/errors.ts';
+import { messageOf } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
+import { pemIn, textIn } from '../std/text.ts';
 
 const MAX_JWKS_BYTES = 1024 * 1024;
 /** How often the keys are fetched while there are tokens to verify, in milliseconds. */
@@ -34,22 +37,24 @@ export function remoteKeys(options: RemoteKeysOptions): JWTVerifyGetKey {
   let last: { readonly text: string; readonly at: number } | undefined;
   /** Why the URL gave no keys the last time. */
   let outage: unknown;
+  let loggedWarning: string | undefined;
   const fetchOrKeep = async (url: string, { signal }: { signal: AbortSignal }): Promise<Response> => {
     try {
-      const text = await fetchText(url, signal, options);
-      createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
+      const text = textIn(await download(url, signal, options));
+      checkKeySet(text);
       last = { text, at: clock.now() };
-      outage = undefined;
+      outage = loggedWarning = undefined;
     } catch (error) {
-      if (!last || clock.now() - last.at >= OUTAGE_MS) throw error;
-      if (outage === undefined) {
-        const { message } = toHubError(error);
-        logger.warn(
-          { error: message },
-          `${section}.jwks gives no keys; the known ones stay in use for a day`,
-        );
-      }
       outage = error;
+      if (last && clock.now() - last.at >= OUTAGE_MS) last = undefined;
+      const reason = signal.aborted ? 'the request timed out' : reasonOf(error);
+      const effect = last ? 'the known keys stay in use for a day' : 'its tokens are refused';
+      const message = `fetching ${section}.jwks failed; ${effect}`;
+      // Without keys every token causes a fetch, so only changes are logged.
+      if (loggedWarning !== message + reason)
+        logger.warn({ url: withoutLogin(jwks), error: reason }, message);
+      loggedWarning = message + reason;
+      if (!last) throw error;
     }
     return new Response(last.text);
   };
@@ -68,20 +73,34 @@ export function remoteKeys(options: RemoteKeysOptions): JWTVerifyGetKey {
   };
 }
 
+function checkKeySet(text: string): void {
+  try {
+    createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
+  } catch (cause) {
+    throw new Error('the response is not a JSON Web Key Set: {"keys": […]}', { cause });
+  }
+}
+
+/** If a host has several addresses, Node reports the failed connections in an AggregateError without a message. */
+function reasonOf(error: unknown): string {
+  const { errors: attempts = [error] } = error as Partial<AggregateError>;
+  return attempts.map(messageOf).join('; ');
+}
+
 /** Node's own fetch knows neither the authorities of a cluster nor how much is too much. */
-function fetchText(
+function download(
   url: string,
   signal: AbortSignal,
   { caFile, tokenFile }: RemoteKeysOptions,
-): Promise<string> {
-  const { promise, resolve, reject } = Promise.withResolvers<string>();
+): Promise<Buffer> {
+  const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
   const authorization =
-    tokenFile === undefined ? {} : { authorization: `Bearer ${readFileSync(tokenFile, 'utf8').trim()}` };
+    tokenFile === undefined ? {} : { authorization: `Bearer ${readText(tokenFile, tokenFile).trim()}` };
   const ask = url.startsWith('https:') ? httpsRequest : httpRequest;
   const asked = ask(url, {
     headers: { accept: 'application/json, application/jwk-set+json', ...authorization },
     signal,
-    ...(caFile === undefined ? {} : { ca: readFileSync(caFile) }),
+    ...(caFile === undefined ? {} : { ca: pemIn(readFileSync(caFile)) }),
   });
   asked.on('error', reject);
   asked.on('response', (response) => {
@@ -89,13 +108,13 @@ function fetchText(
     let size = 0;
     response.on('data', (chunk: Buffer) => {
       size += chunk.length;
-      if (size > MAX_JWKS_BYTES) asked.destroy(new Error('it is too large'));
+      if (size > MAX_JWKS_BYTES) asked.destroy(new Error('the response is larger than 1 MiB'));
       else chunks.push(chunk);
     });
     response.on('error', reject);
     response.on('end', () => {
-      if (response.statusCode === 200) resolve(Buffer.concat(chunks).toString());
-      else reject(new Error(`its answer has the status ${response.statusCode}`));
+      if (response.statusCode === 200) resolve(Buffer.concat(chunks));
+      else reject(new Error(`the response has HTTP status ${response.statusCode}`));
     });
   });
   asked.end();

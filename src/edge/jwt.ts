@@ -1,10 +1,12 @@
 import type { JSONWebKeySet, JWTPayload, JWTVerifyGetKey } from 'jose';
 import { createLocalJWKSet, errors, jwtVerify } from 'jose';
+import type { RequiredClaims } from '../config/required-claims.ts';
 import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_WORD } from '../core/namespace.ts';
 import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Principal } from '../trust/principal.ts';
 import { principal } from '../trust/principal.ts';
+import { claimAt, unmetClaim } from './claims.ts';
 import { remoteKeys } from './jwks.ts';
 import type { LiveFileParts } from './live-file.ts';
 import { LiveFile } from './live-file.ts';
@@ -25,7 +27,9 @@ export interface IssuerOptions {
   readonly tokenFile?: string | undefined;
   /** How far its clock may differ from ours, in milliseconds. */
   readonly clockSkewMs: number;
-  /** The claims that contain the name and the groups. */
+  /** Claims that its tokens must have, besides issuer and audience. */
+  readonly requiredClaims?: RequiredClaims;
+  /** The claims that contain the name and the groups. All claims are looked up with {@link claimAt}. */
   readonly nameClaim: string;
   readonly groupsClaim: string;
   /**
@@ -54,7 +58,7 @@ export class JwtIssuer {
     this.issuer = options.issuer;
     this.options = options;
     this.clock = clock;
-    if (/^https?:\/\//.test(jwks)) {
+    if (/^https?:\/\//i.test(jwks)) {
       this.remote = remoteKeys({ ...options, clock, logger });
     } else {
       const what = `${section}.jwks: the file ${jwks}`;
@@ -70,7 +74,9 @@ export class JwtIssuer {
    */
   async verify(token: string): Promise<Principal> {
     try {
-      return this.principalOf(await this.payloadOf(token));
+      const payload = await this.payloadOf(token);
+      this.requireClaims(payload);
+      return this.principalOf(payload);
     } catch (error) {
       throw error instanceof HubError ? error : refusal(error, this.options.section);
     }
@@ -107,22 +113,32 @@ export class JwtIssuer {
     this.file?.close();
   }
 
+  private requireClaims(payload: JWTPayload): void {
+    const { requiredClaims = {}, section } = this.options;
+    const claim = unmetClaim(payload, requiredClaims);
+    if (claim === undefined) return;
+    throw new HubError(
+      'unauthenticated',
+      `the token's claim ${claim} is missing or has no accepted value (${section}.requiredClaims)`,
+    );
+  }
+
   private principalOf(payload: JWTPayload): Principal {
     const { source, nameClaim, groupsClaim, namespaces, clockSkewMs, section } = this.options;
-    const name = payload[nameClaim];
+    const name = claimAt(payload, nameClaim);
     if (typeof name !== 'string') {
       throw new HubError(
         'unauthenticated',
         `the token has no claim ${nameClaim} that is a text (${section}.nameClaim); ask its issuer for one`,
       );
     }
-    const claimed = payload[groupsClaim];
+    const claimed = claimAt(payload, groupsClaim);
     const groups = (Array.isArray(claimed) ? claimed : [claimed]).filter(
       (group) => typeof group === 'string',
     );
     const expiresAt = (payload.exp ?? 0) * 1000 + clockSkewMs;
     if (source === 'jwt') {
-      const said = typeof namespaces === 'string' ? payload[namespaces] : undefined;
+      const said = typeof namespaces === 'string' ? claimAt(payload, namespaces) : undefined;
       if (said !== undefined && typeof said !== 'string') {
         throw new HubError(
           'unauthenticated',

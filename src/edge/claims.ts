@@ -1,0 +1,27 @@
+import { isScalar } from '../config/kinds.ts';
+import type { RequiredClaims } from '../config/required-claims.ts';
+
+/**
+ * The value of a claim, or `undefined`. Dots in `name` lead into nested objects (`realm_access.roles`) or belong to a
+ * name (`https://example.org/roles`, `kubernetes.io.namespace`); the longest literal name is tried first.
+ */
+export function claimAt(claims: unknown, name: string): unknown {
+  if (typeof claims !== 'object' || claims === null || Array.isArray(claims)) return undefined;
+  const member = (key: string): unknown =>
+    Object.hasOwn(claims, key) ? (claims as Readonly<Record<string, unknown>>)[key] : undefined;
+  let value = member(name);
+  for (let dot = name.lastIndexOf('.'); value === undefined && dot > 0; dot = name.lastIndexOf('.', dot - 1))
+    value = claimAt(member(name.slice(0, dot)), name.slice(dot + 1));
+  return value;
+}
+
+/**
+ * The name of the first required claim that has none of its accepted values, or `undefined` if all have one. A claim
+ * that is a list needs one accepted element. Numbers and booleans are compared as text.
+ */
+export function unmetClaim(claims: unknown, required: RequiredClaims): string | undefined {
+  return Object.entries(required).find(([name, accepted]) => {
+    const values = [claimAt(claims, name)].flat().filter(isScalar);
+    return !values.some((value) => accepted.includes(String(value)));
+  })?.[0];
+}
