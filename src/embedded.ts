@@ -1,6 +1,7 @@
 import { Broker } from './broker/broker.ts';
 import { Helm } from './broker/helm.ts';
 import type { Config } from './config/schema.ts';
+import { accessWarnings } from './edge/access-warnings.ts';
 import { logFaults } from './edge/faults.ts';
 import type { HttpSubject } from './edge/http.ts';
 import { changePlacement, placementOf } from './edge/placement.ts';
@@ -82,6 +83,7 @@ export async function startEmbedded(
       throw error;
     },
   );
+  for (const warning of accessWarnings(config)) logger.warn({}, warning);
   const ports = { grpcPort, ...http.ports };
   logger.info({ broker: broker.id, ...ports, durability: broker.log.durability }, 'the broker is ready');
   const stop = async (): Promise<void> => {

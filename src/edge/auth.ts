@@ -8,6 +8,7 @@ import type { Principal } from '../trust/principal.ts';
 import { ANONYMOUS, loopback, principal } from '../trust/principal.ts';
 import type { JwtIssuer } from './jwt.ts';
 import { issuerOf } from './jwt.ts';
+import { isLocalPeer } from './local-caller.ts';
 import type { Tokens } from './tokens.ts';
 import { holderOf } from './tokens.ts';
 
@@ -53,12 +54,12 @@ const MAX_TOKEN = 16 * 1024;
  * | an agent's token, static or from an issuer | always | that agent |
  * | any other token | always | nobody; but if no tokens are configured, it is ignored |
  * | a verified certificate | certificates name principals | that agent |
- * | nothing | on loopback, and there are no admin tokens | an administrator |
- * | nothing | on loopback, there are admin tokens, and agents need no credentials | an agent |
+ * | nothing | local, and there are no admin tokens | an administrator |
+ * | nothing | local, there are admin tokens, and agents need no credentials | an agent |
  * | nothing | `insecure`, and agents need no credentials | an agent |
  * | nothing | otherwise | nobody |
  *
- * Only the hashes of static tokens are kept in memory.
+ * {@link isLocalPeer} decides which callers are local. Only the hashes of static tokens are kept in memory.
  */
 export class Lock {
   readonly #options: LockOptions;
@@ -108,7 +109,7 @@ export class Lock {
       return principal('cert', nameIn(shown, certificates), { expiresAt });
     }
     const keyless = !agents && certificates === 'none';
-    if (address !== undefined && isLoopback(address)) {
+    if (address !== undefined && isLocalPeer(address)) {
       if (!admins) return loopback('admin');
       if (keyless) return loopback('agent');
     }
@@ -191,7 +192,7 @@ function nameIn({ subject, subjectaltname = '' }: PeerCertificate, part: Certifi
  * @throws HubError `invalid`, explaining the alternatives.
  */
 export function guardListen(host: string, key: string, open: boolean): void {
-  if (!open || host === 'localhost' || isLoopback(host)) return;
+  if (!open || isLoopbackHost(host)) return;
   throw new HubError(
     'invalid',
     `${key} is ${host === '' ? 'empty, which is every address' : host}: ` +
@@ -212,12 +213,10 @@ export function addressOfPeer(peer: string): string | undefined {
   return isIP(address) === 0 ? undefined : address;
 }
 
-/** Whether an IP address is a loopback address, including IPv4 addresses written as IPv6. */
-export function isLoopback(address: string): boolean {
-  const family = isIP(address);
-  // Every call asks this, and the list takes a microsecond.
-  if (family === 4) return address.startsWith('127.');
-  return family === 6 && LOOPBACK.check(address, 'ipv6');
+/** Whether a listener on this host is unreachable from other machines. For callers, see {@link isLocalPeer}. */
+export function isLoopbackHost(host: string): boolean {
+  const family = isIP(host);
+  return family === 0 ? host === 'localhost' : LOOPBACK.check(host, family === 4 ? 'ipv4' : 'ipv6');
 }
 
 const LOOPBACK = new BlockList();

@@ -21,6 +21,7 @@ import { healthDocument } from './health.ts';
 import type { Health, HealthCheck } from './health.ts';
 import { endDisowned } from './disowned.ts';
 import { cantListen } from './listen.ts';
+import { isProxied } from './local-caller.ts';
 import type { TlsSource } from './tls.ts';
 
 /** The progress of a drain, as shown by `/drain`. */
@@ -404,10 +405,7 @@ function newTlsServer(
 function credentials({ headers, socket }: IncomingMessage): Credentials {
   const site = headers['sec-fetch-site'] ?? 'none';
   const direct =
-    site === 'none' &&
-    headers.origin === undefined &&
-    headers.forwarded === undefined &&
-    headers['x-forwarded-for'] === undefined;
+    site === 'none' && headers.origin === undefined && !isProxied((name) => headers[name] !== undefined);
   return {
     authorization: headers.authorization,
     address: direct ? socket.remoteAddress : undefined,

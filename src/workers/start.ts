@@ -1,4 +1,5 @@
 import type { Config } from '../config/schema.ts';
+import { accessWarnings } from '../edge/access-warnings.ts';
 import type { HttpSubject } from '../edge/http.ts';
 import { openEntrance } from '../entrance.ts';
 import type { HttpPorts } from '../http-ports.ts';
@@ -89,6 +90,7 @@ export async function startWorkers(
     throw error;
   });
   tls?.start();
+  for (const warning of accessWarnings(config)) logger.warn({}, warning);
   const ports = { grpcPort, ...http.ports };
   logger.info({ broker: id, workers: config.workers, ...ports, durability }, 'all workers are ready');
   const stop = async (): Promise<void> => {

@@ -1,7 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
-import { addressOfPeer, guardListen, isLoopback } from '../../../src/edge/auth.ts';
+import { addressOfPeer, guardListen } from '../../../src/edge/auth.ts';
 import type { Credentials } from '../../../src/edge/auth.ts';
 import type { Admission } from '../../../src/edge/calls.ts';
+import { isLocalPeer } from '../../../src/edge/local-caller.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { hashedToken, holderOf, readTokens } from '../../../src/edge/tokens.ts';
 import type { LockSettings } from '../../support/door.ts';
@@ -17,6 +18,7 @@ const BOTH: LockSettings = { ...AGENTS, adminTokens: [ADMIN] };
 const INSECURE: LockSettings = { ...OPEN, insecure: true };
 
 const HERE = '127.0.0.1';
+const SIDECAR = '127.0.0.6';
 const AWAY = '192.0.2.7';
 const certificate = (): undefined => undefined;
 
@@ -40,6 +42,8 @@ describe('who is let in as what', () => {
     ['nothing configured, unknown address', OPEN, undefined, undefined, nobody],
     ['nothing configured, a needless token, here', OPEN, `Bearer ${AGENT}`, HERE, admin('loopback')],
     ['agent tokens, here, none shown', AGENTS, undefined, HERE, admin('loopback')],
+    ['agent tokens, through a sidecar, none shown', AGENTS, undefined, SIDECAR, nobody],
+    ['insecure, through a sidecar', INSECURE, undefined, SIDECAR, agent('anonymous')],
     ['agent tokens, away, none shown', AGENTS, undefined, AWAY, nobody],
     ['agent tokens, away, a right one', AGENTS, `Bearer ${AGENT}`, AWAY, agent('token')],
     ['agent tokens, here, a wrong one', AGENTS, 'Bearer wrong', HERE, nobody],
@@ -180,7 +184,10 @@ describe('addresses', () => {
 
   test.each([
     ['127.0.0.1', true],
-    ['127.255.255.254', true],
+    ['127.0.0.6', false],
+    ['127.255.255.254', false],
+    ['::ffff:127.0.0.6', false],
+    ['::6', false],
     ['::1', true],
     ['0:0:0:0:0:0:0:1', true],
     ['::ffff:127.0.0.1', true],
@@ -194,7 +201,7 @@ describe('addresses', () => {
     ['localhost', false],
     ['127.0.0.1.example', false],
     ['', false],
-  ])('%s is on loopback: %s', (address, expected) => {
-    expect(isLoopback(address)).toBe(expected);
+  ])('the peer %s is local: %s', (address, expected) => {
+    expect(isLocalPeer(address)).toBe(expected);
   });
 });
