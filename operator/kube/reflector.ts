@@ -34,24 +34,28 @@ export interface ReflectorOptions<T extends KubeObject> {
   /** The most objects per page of a list. Default: 500. */
   readonly pageSize?: number;
   /**
-   * After how much silence a watch is taken for dead, in milliseconds; it may also take twice as long. A healthy one
-   * sends at least a bookmark about once a minute. Default: 90 s.
+   * After how much silence a watch is reopened, in milliseconds; it may also take twice as long. The connection may be
+   * dead, but silence is no failure: servers need not send bookmarks. Default: 90 s.
    */
   readonly silenceMs?: number;
   /** Delays after failures. Default: from 0.5 s, doubling up to 30 s, half of it random. */
   readonly backoff?: BackoffOptions;
 }
 
+interface Watching {
+  readonly kind: 'watching';
+  watch: Watch | undefined;
+  silence: Timer;
+  /** When the server accepted the watch, by `Clock.elapsed`; undefined until then. */
+  openedAt: number | undefined;
+  heard: boolean;
+  heardLately: boolean;
+}
+
 type State =
   | { readonly kind: 'stopped' }
   | { readonly kind: 'listing'; readonly stop: AbortController }
-  | {
-      readonly kind: 'watching';
-      watch: Watch | undefined;
-      silence: Timer;
-      heard: boolean;
-      heardLately: boolean;
-    }
+  | Watching
   | { readonly kind: 'waiting'; readonly timer: Timer };
 
 const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 30_000 };
@@ -59,6 +63,8 @@ const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 30_000 };
 const MAX_RETRY_AFTER_MS = 120_000;
 /** The server ends a watch after one to two times this, in seconds, so that watches spread over its replicas. */
 const WATCH_SECONDS = 300;
+/** A watch that stayed open this long, in milliseconds, has worked, even if it reported nothing. */
+const HEALTHY_WATCH_MS = 5000;
 /** How many lists in a row may be older than what was seen before. After that, the old state is accepted. */
 const MAX_STALE_LISTS = 4;
 /** After so many silent watches in a row, the version from which they started is given up. */
@@ -179,11 +185,12 @@ export class Reflector<T extends KubeObject> {
   }
 
   #watch(version: string): void {
-    const { kube, type, selection, random, into } = this.#options;
-    const state: State = {
+    const { kube, type, selection, clock, random, into } = this.#options;
+    const state: Watching = {
       kind: 'watching',
       watch: undefined,
       silence: this.#listen(),
+      openedAt: undefined,
       heard: false,
       heardLately: false,
     };
@@ -202,7 +209,9 @@ export class Reflector<T extends KubeObject> {
       },
       {
         opened: () => {
-          if (this.#state === state) this.#failure = undefined;
+          if (this.#state !== state) return;
+          state.openedAt = clock.elapsed();
+          this.#failure = undefined;
         },
         added: (object) => hear(object, () => into.changed(object)),
         modified: (object) => hear(object, () => into.changed(object)),
@@ -211,7 +220,7 @@ export class Reflector<T extends KubeObject> {
           if (this.#state === state) this.#hear(resourceVersion);
         },
         ended: (error) => {
-          if (this.#state === state) this.#ended(state.heard, error);
+          if (this.#state === state) this.#ended(state, error);
         },
       },
     );
@@ -229,12 +238,18 @@ export class Reflector<T extends KubeObject> {
     this.#newest = version;
   }
 
-  #ended(heard: boolean, error: Error | undefined): void {
+  #ended({ heard, openedAt }: Watching, error: Error | undefined): void {
+    const healthy = openedAt !== undefined && this.#options.clock.elapsed() - openedAt >= HEALTHY_WATCH_MS;
+    if (healthy) this.#attempts = 0;
     if (isExpired(error)) {
       this.#version = undefined;
       // The first time, list again at once, as the server has asked for it. Repetitions count as failures.
       if (this.#attempts++ === 0) this.#proceed();
       else this.#retry(error);
+    } else if (healthy && (error === undefined || isDisconnect(error))) {
+      // Load balancers cut idle connections. If the server is gone, the next watch fails.
+      if (!heard) this.#doubt();
+      this.#proceed();
     } else if (error !== undefined) {
       if (error instanceof KubeError && error.code === 'deadline') this.#doubt();
       this.#retry(error);
@@ -253,7 +268,12 @@ export class Reflector<T extends KubeObject> {
         return;
       }
       this.#doubt();
-      this.#retry(new KubeError('deadline', `a watch has said nothing for ${this.#silenceMs} ms`));
+      if (state.openedAt === undefined) {
+        this.#retry(new KubeError('deadline', `a watch was not accepted within ${this.#silenceMs} ms`));
+        return;
+      }
+      this.#attempts = 0;
+      this.#proceed();
     });
   }
 
@@ -302,4 +322,9 @@ export class Reflector<T extends KubeObject> {
       case 'stopped':
     }
   }
+}
+
+/** Whether the connection broke, as opposed to an error that the server reported. */
+function isDisconnect(error: Error): boolean {
+  return error instanceof KubeError && error.code === 'unavailable' && error.status === 0;
 }

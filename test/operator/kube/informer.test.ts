@@ -147,6 +147,7 @@ describe('an informer watches', () => {
 
   test('on when the watch has gone silent, and does not hear the old one any more', () => {
     const old = kube.watching;
+    old.handler.opened();
     clock.advance(50_000);
     old.handler.bookmark('20');
     clock.advance(60_000);
@@ -160,11 +161,11 @@ describe('an informer watches', () => {
   });
 
   test('and doubts its version after two watches that were silent from the start', async () => {
+    kube.watching.handler.opened();
     clock.advance(60_000);
-    clock.advance(1000);
     expect(kube.watches.length).toBe(2);
+    kube.watching.handler.opened();
     clock.advance(60_000);
-    clock.advance(1000);
     expect([kube.watches.length, kube.calls.length]).toEqual([2, 1]);
   });
 
@@ -175,6 +176,56 @@ describe('an informer watches', () => {
     old.handler.ended();
     clock.advance(1_000_000);
     expect([old.closed, heard, kube.watches.length, clock.pending]).toEqual([true, [], 1, 0]);
+  });
+});
+
+describe('a quiet watch', () => {
+  const idleTimeout = (): KubeError => new KubeError('unavailable', 'the watch was cut');
+  const QUIET_ENDINGS: readonly [string, () => void][] = [
+    ['gets no bookmarks', () => clock.advance(60_000)],
+    ['is ended by the server', () => endAfter(30_000)],
+    ["is cut by a load balancer's idle timeout", () => endAfter(30_000, idleTimeout())],
+    ['expires', () => endAfter(30_000, expired())],
+  ];
+
+  function endAfter(ms: number, error?: KubeError): void {
+    clock.advance(ms);
+    kube.watching.handler.ended(error);
+  }
+
+  beforeEach(synced);
+
+  test.each(QUIET_ENDINGS)('that %s is reopened at once, and never counts as a failure', async (_, end) => {
+    for (let round = 1; round <= 6; round++) {
+      kube.watching.handler.opened();
+      end();
+      expect(informer.failure).toBeUndefined();
+      if (kube.calls.length > 0) await kube.page([configMap('a', '5'), configMap('b', '6')], '10');
+      expect(kube.watches).toHaveLength(round + 1);
+    }
+    expect(heard).toEqual([]);
+  });
+
+  test('that the server never accepts counts as a failure', () => {
+    clock.advance(60_000);
+    expect(informer.failure?.code).toBe('deadline');
+  });
+
+  test.each([
+    ['ends right after it was accepted', 100, undefined],
+    ['is cut right after it was accepted', 100, idleTimeout()],
+    ['ends with an error from the server', 30_000, refused()],
+  ])('that %s counts as a failure', (_, ms, error) => {
+    kube.watching.handler.opened();
+    endAfter(ms, error);
+    expect([informer.failure?.code, kube.watches.length]).toEqual(['unavailable', 1]);
+  });
+
+  test('that cannot be reopened counts as a failure', () => {
+    kube.watching.handler.opened();
+    endAfter(30_000, idleTimeout());
+    kube.watching.handler.ended(new KubeError('unavailable', 'connection refused'));
+    expect(informer.failure?.message).toBe('connection refused');
   });
 });
 
