@@ -4,11 +4,14 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import https from 'node:https';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join, resolve as resolvePath } from 'node:path';
 import { CERTIFICATE, KEY } from './certificate.ts';
 import { freePort } from './nats-server.ts';
 
 const TOOLS = `${import.meta.dirname}/../../.tools/bin`;
+const ETCD = join(TOOLS, 'etcd');
+/** `KUBE_APISERVER` is the path of another API server, such as that of the oldest supported Kubernetes. */
+const APISERVER = resolvePath(process.env['KUBE_APISERVER'] || join(TOOLS, 'kube-apiserver'));
 const START_MS = 60_000;
 
 /** Tokens of the users that the API server knows. */
@@ -36,9 +39,9 @@ export class KubeApiServer {
   #server: ChildProcess | undefined;
 
   static async start(): Promise<KubeApiServer> {
-    for (const tool of ['etcd', 'kube-apiserver']) {
-      if (!existsSync(join(TOOLS, tool))) {
-        throw new Error(`there is no ${tool} to test with; build it: make kube-apiserver`);
+    for (const program of [ETCD, APISERVER]) {
+      if (!existsSync(program)) {
+        throw new Error(`${program} does not exist; run make kube-apiserver, or check KUBE_APISERVER`);
       }
     }
     const [port, etcd, peer] = await Promise.all([freePort(), freePort(), freePort()]);
@@ -122,7 +125,7 @@ export class KubeApiServer {
   async restart(): Promise<void> {
     await this.kill();
     const at = (name: string): string => join(this.#dir, name);
-    const server = this.#spawn('kube-apiserver', [
+    const server = this.#spawn(APISERVER, [
       `--etcd-servers=${this.#etcdUrl}`,
       `--secure-port=${this.#port}`,
       '--bind-address=127.0.0.1',
@@ -145,9 +148,7 @@ export class KubeApiServer {
     const deadline = performance.now() + START_MS;
     while (!(await this.#ready())) {
       if (server.exitCode !== null || server.signalCode !== null || performance.now() > deadline) {
-        throw new Error(
-          `kube-apiserver does not start:\n${this.#logOf('etcd')}\n${this.#logOf('kube-apiserver')}`,
-        );
+        throw new Error(`${APISERVER} does not start:\n${this.#logOf(ETCD)}\n${this.#logOf(APISERVER)}`);
       }
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
@@ -160,7 +161,7 @@ export class KubeApiServer {
   }
 
   #startEtcd(): void {
-    this.#etcd = this.#spawn('etcd', [
+    this.#etcd = this.#spawn(ETCD, [
       `--data-dir=${join(this.#dir, 'etcd')}`,
       '--unsafe-no-fsync',
       `--listen-client-urls=${this.#etcdUrl}`,
@@ -172,9 +173,9 @@ export class KubeApiServer {
     ]);
   }
 
-  #spawn(tool: string, args: string[]): ChildProcess {
-    const log = openSync(join(this.#dir, 'log', tool), 'a');
-    const child = spawn(join(TOOLS, tool), args, { stdio: ['ignore', log, log], cwd: this.#dir });
+  #spawn(program: string, args: string[]): ChildProcess {
+    const log = openSync(join(this.#dir, 'log', basename(program)), 'a');
+    const child = spawn(program, args, { stdio: ['ignore', log, log], cwd: this.#dir });
     // Leaves nothing running if the test ends early.
     process.once('exit', () => child.kill('SIGKILL'));
     return child;
@@ -192,8 +193,8 @@ export class KubeApiServer {
     });
   }
 
-  #logOf(tool: string): string {
-    return readFileSync(join(this.#dir, 'log', tool), 'utf8')
+  #logOf(program: string): string {
+    return readFileSync(join(this.#dir, 'log', basename(program)), 'utf8')
       .split('\n')
       .slice(-15)
       .join('\n');
