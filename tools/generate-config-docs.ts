@@ -8,8 +8,8 @@ const INTRODUCTION = `# Configuration
 <!-- Written by tools/generate-config-docs.ts from src/config/schema.ts; make generate writes it again. -->
 
 All settings are optional. Flags override environment variables, which override the configuration file (YAML or JSON, named
-by \`--${FILE_FLAG}\` or \`${FILE_ENV}\`). \`agenthub config show\` prints every value and where it comes from. Unknown keys,
-variables and flags are refused.
+by \`--${FILE_FLAG}\` or \`${FILE_ENV}\`). \`agenthub config show\` prints every value and where it comes from. Unknown keys
+and flags are refused. An unknown \`AGENTHUB_*\` variable stops a broker, but not a client command.
 
 \`\`\`yaml
 grpc:
@@ -20,8 +20,16 @@ data:
   dir: /var/lib/agenthub
 \`\`\`
 
-Write durations as \`500ms\`, \`30s\`, \`1h30m\` or \`7d\` (a number alone is milliseconds), sizes as \`64KiB\`, \`4MiB\` or
-\`1.5GiB\` (a number alone is bytes), and lists as YAML or separated by commas.`;
+| value | spellings |
+|---|---|
+| duration | \`500ms\`, \`30s\`, \`2 min\`, \`1h30m\`, \`7d\`, \`1w\`; a number alone is milliseconds |
+| size | binary: \`64KiB\`, \`4Mi\`, \`0.7GiB\`; decimal, as in Kubernetes: \`10MB\`, \`512M\`; a number alone is bytes |
+| list | a YAML list, or items separated by commas |
+| one of several words | in any case; log levels also as \`trace\` (debug), \`warning\`, \`critical\` or \`fatal\` (error) |
+
+The configuration file and the files under \`auth\`, \`jwt\`, \`tls\` and \`delivery\` may be UTF-8, or UTF-16 with a byte order
+mark, with LF, CRLF or CR line ends. YAML files may use merge keys (\`<<\`); the top-level keys \`$schema\` and \`x-*\` are
+ignored. So is white space around the value of a variable.`;
 
 function sectionText({ name, description, keys }: ConfigSection): string {
   const rows = keys.map(({ key, default: value, description, kind, env, flags }) => {

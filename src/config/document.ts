@@ -1,25 +1,46 @@
 import { parseDocument } from 'yaml';
 import { HubError, toHubError } from '../std/errors.ts';
+import { linesIn } from '../std/text.ts';
+
+/** Top-level keys for other readers: an editor's schema, and `x-…` to hold YAML anchors, as in Docker Compose. */
+const IGNORED_KEY = /^(\$schema$|x-)/;
 
 /**
- * Parses YAML, and so also JSON, which is a subset.
+ * Parses YAML, and so also JSON, which is a subset. Merge keys (`<<`) are applied; `$schema` and `x-…` at the top
+ * level are dropped.
  *
  * @param source name in error messages, such as `policy.yaml`
  * @throws HubError `invalid` with the line, even where the parser would only warn, as for an unknown tag.
  */
 export function documentIn(text: string, source: string): unknown {
   try {
-    const document = parseDocument(text);
+    const document = parseDocument(withLineFeeds(text), { merge: true });
     const [problem] = [...document.errors, ...document.warnings];
     if (problem) throw problem;
-    return document.toJS() as unknown;
+    return withoutIgnoredKeys(document.toJS());
   } catch (cause) {
-    const message = `${source} is neither YAML nor JSON: ${toHubError(cause).message}`;
-    throw new HubError('invalid', message, { cause });
+    // The further lines quote the file, which may hold secrets.
+    const reason = toHubError(cause).message.replace(/:?\n.*/s, '');
+    throw new HubError('invalid', `${source} is neither YAML nor JSON: ${reason}`);
   }
 }
 
-/** The same document, with each value as the text that is written there: `0123`, not 123. */
+/** A document that {@link documentIn} accepts, with each value except null as the text written there: `0123`, not 123. */
 export function writtenIn(text: string): unknown {
-  return parseDocument(text, { schema: 'failsafe' }).toJS() as unknown;
+  const document = parseDocument(withLineFeeds(text), {
+    merge: true,
+    schema: 'failsafe',
+    customTags: ['null'],
+  });
+  return document.toJS() as unknown;
+}
+
+/** The parser does not take a lone CR for a line end. */
+function withLineFeeds(text: string): string {
+  return linesIn(text).join('\n');
+}
+
+function withoutIgnoredKeys(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+  return Object.fromEntries(Object.entries(value).filter(([key]) => !IGNORED_KEY.test(key)));
 }

@@ -1,4 +1,6 @@
 import { withoutLogin } from '../std/address.ts';
+import { LOG_LEVELS } from '../std/logger.ts';
+import type { LogLevel } from '../std/logger.ts';
 import { formatDuration, formatSize, parseDuration, parseSize } from './units.ts';
 
 /** How one kind of value is read from files, variables and flags, and how it is printed. */
@@ -7,7 +9,7 @@ export interface Kind<T> {
   readonly accepts: string;
   /** How to write or create such a value; may be empty. */
   readonly hint: string;
-  /** Whether the value must never be printed. */
+  /** Whether the value may hold a secret, so that only {@link format} may print it. */
   readonly secret: boolean;
   /** Parses a value; undefined if it is not accepted. `input` is never undefined or null. */
   parse(input: unknown): T | undefined;
@@ -35,9 +37,15 @@ export function isScalar(value: unknown): value is string | number | boolean {
 
 /** The non-empty items of a list, or of one text separated by commas. Undefined if an item is not a scalar. */
 export function itemsOf(input: unknown): readonly string[] | undefined {
-  const items: readonly unknown[] = typeof input === 'string' ? input.split(',') : [input].flat();
+  const given: readonly unknown[] = typeof input === 'string' ? input.split(',') : [input].flat();
+  const items = given.filter((item) => item !== null);
   if (!items.every(isScalar)) return undefined;
   return items.map((item) => String(item).trim()).filter((item) => item !== '');
+}
+
+/** A scalar as text, without surrounding white space. Empty for lists and maps. */
+export function scalarText(input: unknown): string {
+  return isScalar(input) ? String(input).trim() : '';
 }
 
 const plain = { hint: '', secret: false, format: String } as const;
@@ -72,7 +80,7 @@ export const texts: Kind<readonly string[]> = {
 export const name: Kind<string> = {
   ...plain,
   accepts: 'a name of 1 to 32 letters, digits, - and _',
-  parse: (input) => (/^[\w-]{1,32}$/.test(String(input).trim()) ? String(input).trim() : undefined),
+  parse: (input) => (/^[\w-]{1,32}$/.test(scalarText(input)) ? scalarText(input) : undefined),
 };
 
 const POOL_NAME = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
@@ -81,7 +89,7 @@ const POOL_NAME = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
 export const poolName: Kind<string> = {
   ...plain,
   accepts: 'a name of 1 to 63 lower-case letters, digits and inner hyphens',
-  parse: (input) => (POOL_NAME.test(String(input).trim()) ? String(input).trim() : undefined),
+  parse: (input) => (POOL_NAME.test(scalarText(input)) ? scalarText(input) : undefined),
 };
 
 /** A boolean. A command-line flag without a value is true. */
@@ -89,7 +97,7 @@ export const flag: Kind<boolean> = {
   ...plain,
   accepts: 'true or false',
   parse: (input) => {
-    const value = String(input).toLowerCase();
+    const value = scalarText(input).toLowerCase();
     if (['true', '1', 'yes', 'on'].includes(value)) return true;
     return ['false', '0', 'no', 'off'].includes(value) ? false : undefined;
   },
@@ -100,7 +108,7 @@ export const port: Kind<number> = {
   ...plain,
   accepts: 'a port from 0 (any free one) to 65535',
   parse: (input) => {
-    const digits = /^:?(\d{1,5})$/.exec(String(input).trim())?.[1];
+    const digits = /^:?(\d{1,5})$/.exec(scalarText(input))?.[1];
     const value = Number(digits);
     return digits !== undefined && value <= 65_535 ? value : undefined;
   },
@@ -111,9 +119,25 @@ export function oneOf<const T extends string>(...words: readonly T[]): Kind<T> {
   return {
     ...plain,
     accepts: `one of ${words.join(', ')}`,
-    parse: (input) => words.find((word) => word === String(input).toLowerCase()),
+    parse: (input) => words.find((word) => word.toLowerCase() === scalarText(input).toLowerCase()),
   };
 }
+
+const levels = oneOf(...LOG_LEVELS);
+
+/** Level names of other loggers; `LOG_LEVEL` is often shared with other programs. */
+const LEVEL_ALIASES = new Map<string, LogLevel>([
+  ['trace', 'debug'],
+  ['warning', 'warn'],
+  ['critical', 'error'],
+  ['fatal', 'error'],
+]);
+
+/** A log level; case is ignored. */
+export const logLevel: Kind<LogLevel> = {
+  ...levels,
+  parse: (input) => levels.parse(input) ?? LEVEL_ALIASES.get(scalarText(input).toLowerCase()),
+};
 
 /** A whole number. Digits may be grouped, as in `1_000_000`. */
 export function count(min: number, max: number): Kind<number> {
@@ -121,7 +145,7 @@ export function count(min: number, max: number): Kind<number> {
     ...plain,
     accepts: `a whole number from ${min} to ${max}`,
     parse: (input) => {
-      const written = String(input).trim();
+      const written = scalarText(input);
       return /^\d[\d_]*$/.test(written) ? within(Number(written.replaceAll('_', '')), min, max) : undefined;
     },
   };
@@ -135,7 +159,7 @@ export function countOrCores(max: number, cores: number): Kind<number> {
     accepts: `${whole.accepts}, or auto`,
     hint: 'auto: as many as there are cores',
     parse: (input) =>
-      String(input).trim().toLowerCase() === 'auto' ? Math.min(max, Math.max(1, cores)) : whole.parse(input),
+      scalarText(input).toLowerCase() === 'auto' ? Math.min(max, Math.max(1, cores)) : whole.parse(input),
   };
 }
 
@@ -145,7 +169,7 @@ export const share: Kind<number> = {
   accepts: 'a number from 0 to 1',
   hint: 'such as 0.01, or 1%',
   parse: (input) => {
-    const [, digits, percent] = /^(\d*\.?\d+)\s*(%?)$/.exec(String(input).trim()) ?? [];
+    const [, digits, percent] = /^(\d*\.?\d+)\s*(%?)$/.exec(scalarText(input)) ?? [];
     return digits === undefined ? undefined : within(Number(digits) / (percent === '%' ? 100 : 1), 0, 1);
   },
 };
@@ -185,7 +209,7 @@ export function sizeOrShare(min: number, total: number): Kind<number> {
     accepts: 'a size, or a share in percent',
     hint: 'such as 2GiB or 70%',
     parse: (input) => {
-      const percent = /^(\d{1,3})\s*%$/.exec(String(input).trim())?.[1];
+      const percent = /^(\d{1,3}(?:\.\d+)?)\s*%$/.exec(scalarText(input))?.[1];
       if (percent === undefined) return bytes.parse(input);
       const share = Number(percent);
       return share >= 1 && share <= 100 ? Math.max(min, wholeMiB((total * share) / 100)) : undefined;
@@ -201,7 +225,7 @@ export const token: Kind<string> = {
   accepts: 'a token of 16 to 1024 letters, digits and -._~+/=',
   hint: 'make one with: openssl rand -hex 16',
   parse: (input) => {
-    const value = String(input).trim();
+    const value = scalarText(input);
     return TOKEN.test(value) ? value : undefined;
   },
   format: () => '(hidden)',

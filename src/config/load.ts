@@ -1,10 +1,12 @@
 import { availableParallelism, totalmem } from 'node:os';
 import { withoutLogin } from '../std/address.ts';
+import { envValue, parseBrokerAddresses } from '../std/broker-address.ts';
 import { HubError } from '../std/errors.ts';
 import { closest } from '../std/closest.ts';
 import { documentIn, writtenIn } from './document.ts';
 import { BROKER_FLAG, configKeys, ENV_PREFIX, FILE_ENV, FILE_FLAG } from './keys.ts';
 import type { ConfigKey } from './keys.ts';
+import { isScalar } from './kinds.ts';
 import { readText } from './read-text.ts';
 import { configSchema } from './schema.ts';
 import type { Config } from './schema.ts';
@@ -16,6 +18,11 @@ export interface ConfigInputs {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Flags by name, such as `data-dir` or `dataDir`; undefined ones are ignored. */
   readonly flags: Readonly<Record<string, unknown>>;
+  /**
+   * The sections or keys that a client command needs, such as `client`; all others keep their defaults. Clients share
+   * their environment with other programs, so with this option an unknown variable is no error.
+   */
+  readonly only?: readonly string[] | undefined;
   /** Memory that this process may use, in bytes. Default: that of the container or the machine. */
   readonly memoryBytes?: number;
   /** Cores that it may use. Default: those of the container or the machine. */
@@ -26,6 +33,8 @@ export interface ConfigInputs {
 export interface LoadedConfig {
   readonly config: Config;
   readonly sources: Readonly<Record<string, string>>;
+  /** With {@link ConfigInputs.only}: messages about unknown variables that look like misspellings of needed ones. */
+  readonly warnings: readonly string[];
 }
 
 /** One line of `agenthub config show`. */
@@ -48,19 +57,29 @@ type Settings = ReadonlyMap<string, Setting>;
  * keys of the file count as unset.
  *
  * @throws HubError `invalid`, listing every wrong value with its source and what is accepted; also for unknown keys,
- *   flags and `AGENTHUB_…` variables.
+ *   flags and, without {@link ConfigInputs.only}, `AGENTHUB_…` variables.
  */
 export function loadConfig(inputs: ConfigInputs): LoadedConfig {
   const keys = configKeys();
   const flags = fromFlags(keys, inputs.flags);
   const env = fromEnv(keys, inputs.env);
+  const { only } = inputs;
+  const isNeeded = (key: string): boolean => only?.some((part) => `${key}.`.startsWith(`${part}.`)) ?? true;
+  const needed = [FILE_ENV, ...keys.flatMap(({ key, env: names }) => (isNeeded(key) ? names : []))];
+  const warnings = env.unknownNames.flatMap((name) => {
+    const near = closest(name, needed);
+    const error = unknown('variable', name, near);
+    if (only === undefined) throw error;
+    return near === undefined ? [] : error.message;
+  });
   const path = inputs.file ?? flags.file ?? env.file;
   const file = path === undefined ? new Map<string, Setting>() : fromFile(keys, path);
-  const settings: Settings = new Map([...file, ...env.settings, ...flags.settings]);
+  const given = [...file, ...env.settings, ...flags.settings].filter(([key]) => isNeeded(key));
+  const settings = splitBrokerAddress(new Map(given));
   const { memoryBytes = availableMemory(), cores = availableParallelism() } = inputs;
   const config = check(keys, settings, configSchema(memoryBytes, cores));
   const sources = keys.map(({ key }) => [key, settings.get(key)?.source ?? 'default'] as const);
-  return { config, sources: Object.fromEntries(sources) };
+  return { config, sources: Object.fromEntries(sources), warnings };
 }
 
 /** All keys with their values and sources, ready to print. */
@@ -93,10 +112,17 @@ function check(
     const setting = settings.get(key);
     if (setting === undefined) return { field: key, text: `${key} ${message}` };
     const secret = keys.some((known) => known.key === key && known.kind.secret);
-    const value = secret ? 'the value' : withoutLogin(JSON.stringify(setting.input));
+    const value = quoted(setting.input, secret);
     return { field: spelled(key, setting.source), text: `${key}: ${value} (${setting.source}) ${message}` };
   });
   throw new HubError('invalid', faults.map(({ text }) => text).join('\n'), { field: faults[0]?.field ?? '' });
+}
+
+/** A refused value, for an error message. The content of a map is left out, because it may include a password. */
+function quoted(input: unknown, secret: boolean): string {
+  if (![input].flat().every((item) => item === null || isScalar(item)))
+    return Array.isArray(input) ? 'a list of maps or lists' : 'a map';
+  return secret ? 'the value' : withoutLogin(JSON.stringify(input));
 }
 
 function fromFlags(keys: readonly ConfigKey[], flags: Readonly<Record<string, unknown>>) {
@@ -108,8 +134,8 @@ function fromFlags(keys: readonly ConfigKey[], flags: Readonly<Record<string, un
     if (input === undefined) continue;
     const key = byFlag.get(name);
     if (name === BROKER_FLAG && typeof input === 'string') {
-      for (const [part, value] of Object.entries(partsOf(input)))
-        if (value) settings.set(part, { input: value, source: `flag --${name}` });
+      const part = /^\s*:\d+\s*$/.test(input) ? 'client.port' : 'client.host';
+      if (input.trim() !== '') settings.set(part, { input, source: `flag --${name}` });
     } else if (key !== undefined) settings.set(key, { input, source: `flag --${name}` });
     else if (name === FILE_FLAG && typeof input === 'string') file = input;
     else {
@@ -120,29 +146,43 @@ function fromFlags(keys: readonly ConfigKey[], flags: Readonly<Record<string, un
   return { settings, file };
 }
 
-/** Parses `host`, `host:port`, `:port` or `[::1]:port`. */
-function partsOf(address: string): Readonly<Record<string, string | undefined>> {
-  const match = /^(?:\[(?<v6>[^\]]+)\]|(?<host>[^:]*))(?::(?<port>\d{1,5}))?$/.exec(address)?.groups;
-  if (match === undefined) {
-    const message = `--${BROKER_FLAG} must be a host and a port, such as localhost:50051, not ${address}`;
-    throw new HubError('invalid', message, { field: `--${BROKER_FLAG}` });
+/** If `client.host` is a single address with a port, moves that port to `client.port`, unless `--broker :port` set it. */
+function splitBrokerAddress(settings: Settings): Settings {
+  const { input, source = '' } = settings.get('client.host') ?? {};
+  const { host, port } = typeof input === 'string' ? hostAndPortOf(input) : {};
+  if (host === undefined) return settings;
+  const split = new Map(settings).set('client.host', { input: host, source });
+  const isPortFlag = settings.get('client.port')?.source.startsWith('flag ') === true;
+  return port === undefined || isPortFlag ? split : split.set('client.port', { input: port, source });
+}
+
+/** The parts of a single address. None for a list, a gRPC target, or a wrong address, which `brokerTargets` reports. */
+function hostAndPortOf(address: string): { readonly host?: string; readonly port?: string } {
+  const NO_PORT = 0;
+  let targets: string;
+  try {
+    targets = parseBrokerAddresses(address, 'client.host', NO_PORT).join(',');
+  } catch {
+    return {};
   }
-  return { 'client.host': match['v6'] ?? match['host'], 'client.port': match['port'] };
+  const [, ipv6, host = ipv6, port = ''] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(targets) ?? [];
+  if (host === undefined) return {};
+  return Number(port) === NO_PORT ? { host } : { host, port };
 }
 
 function fromEnv(keys: readonly ConfigKey[], env: ConfigInputs['env']) {
   const settings = new Map<string, Setting>();
-  const names = new Set<string>([FILE_ENV]);
-  for (const { key, env: own } of keys) {
-    const name = own.find((candidate) => isSet(candidate, env[candidate]));
-    if (name !== undefined) settings.set(key, { input: inputOf(name, env[name]!), source: `env ${name}` });
-    for (const each of own) names.add(each);
+  const isSet = (name: string): boolean => envValue(env, name) !== undefined && !SERVICE_LINK.test(name);
+  for (const { key, env: names } of keys) {
+    const name = names.find(isSet);
+    if (name === undefined) continue;
+    settings.set(key, { input: inputOf(name, envValue(env, name)!), source: `env ${name}` });
   }
-  for (const [name, value] of Object.entries(env)) {
-    if (!name.startsWith(ENV_PREFIX) || names.has(name) || !isSet(name, value)) continue;
-    throw unknown('variable', name, closest(name, names));
-  }
-  return { settings, file: env[FILE_ENV] || undefined };
+  const known = new Set([FILE_ENV, ...keys.flatMap(({ env: names }) => names)]);
+  const unknownNames = Object.keys(env).filter(
+    (name) => name.startsWith(ENV_PREFIX) && !known.has(name) && isSet(name),
+  );
+  return { settings, unknownNames, file: envValue(env, FILE_ENV) };
 }
 
 /**
@@ -156,17 +196,13 @@ function inputOf(name: string, value: string): string {
 }
 
 const TRACES = '/v1/traces';
-const SERVICE_LINK = /_SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?$/;
 
 /**
- * Whether a variable was set on purpose. For a Service named `agenthub-grpc`, Kubernetes sets
- * AGENTHUB_GRPC_PORT=tcp://10.0.0.7:50051 and others in every container of the namespace.
+ * The variables that Kubernetes sets in every container for each Service of the namespace. `envValue` recognizes the
+ * remaining one by its value: AGENTHUB_GRPC_PORT=tcp://10.0.0.7:50051.
  * https://kubernetes.io/docs/tutorials/services/connect-applications-service/#environment-variables
  */
-function isSet(name: string, value: string | undefined): boolean {
-  if (value === undefined || value === '' || SERVICE_LINK.test(name)) return false;
-  return !(name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value));
-}
+const SERVICE_LINK = /_SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?$/;
 
 function fromFile(keys: readonly ConfigKey[], path: string): Map<string, Setting> {
   const source = `file ${path}`;
@@ -199,7 +235,7 @@ function unknown(what: string, name: string, near: string | undefined, where = '
 }
 
 /** The name of a key as the user gave it: a variable, a flag, or the key itself. */
-function spelled(key: string, source: string): string {
+export function spelled(key: string, source: string): string {
   return source.startsWith('file ') ? key : (source.split(' ')[1] ?? key);
 }
 

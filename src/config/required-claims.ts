@@ -1,4 +1,4 @@
-import { isScalar, itemsOf } from './kinds.ts';
+import { itemsOf, scalarText } from './kinds.ts';
 import type { Kind } from './kinds.ts';
 
 /** The accepted values of each claim that a JWT must have. */
@@ -19,7 +19,7 @@ export const requiredClaims: Kind<RequiredClaims> = {
     if (entries === undefined) return undefined;
     const claims = new Map<string, readonly string[]>();
     for (const [claim, given] of entries) {
-      const values = [given].flat().map((value) => (isScalar(value) ? String(value).trim() : ''));
+      const values = [given].flat().map(scalarText);
       // Ignoring a claim without values would admit everybody.
       if (claim === '' || values.length === 0 || values.includes('')) return undefined;
       claims.set(claim, [...(claims.get(claim) ?? []), ...values]);

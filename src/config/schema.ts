@@ -5,6 +5,7 @@ import {
   countOrCores,
   duration,
   flag,
+  logLevel,
   name,
   oneOf,
   poolName,
@@ -19,6 +20,7 @@ import {
   tokens,
   UNBOUNDED,
 } from './kinds.ts';
+import { natsServers } from './nats-servers.ts';
 import { requiredClaims } from './required-claims.ts';
 import { throttles } from './throttle.ts';
 import { formatDuration, formatSize } from './units.ts';
@@ -263,7 +265,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
       ),
       insecure: key(flag, 'false', 'Whether to accept agents without any credentials, from anywhere.'),
       log: section('What the broker logs to standard error.', {
-        level: key(oneOf('debug', 'info', 'warn', 'error'), 'info', 'Least important level to log.'),
+        level: key(logLevel, 'info', 'Least important level to log.'),
         format: key(oneOf('auto', 'json', 'pretty'), 'auto', '`auto`: pretty on a terminal, otherwise JSON.'),
       }),
       data: section('Where tasks are stored.', {
@@ -288,9 +290,9 @@ export function configSchema(memoryBytes: number, cores = 1) {
       }),
       nats: section('Where tasks are stored if `data.log` is `jetstream`.', {
         servers: key(
-          texts,
+          natsServers,
           'localhost:4222',
-          'NATS servers, `host:port` each. One reachable server is enough.',
+          'NATS servers: `host:port`, or a `nats://` or `tls://` URL, which may have percent-encoded credentials. `tls://` requires TLS. One reachable server is enough.',
         ),
         credentialsFile: optional(
           text,
@@ -518,8 +520,12 @@ export function configSchema(memoryBytes: number, cores = 1) {
         ),
       }),
       client: section('How the command line and the SDK reach a broker.', {
-        host: key(text, 'localhost', 'Host of the broker.'),
-        port: key(port, '50051', 'Port of its gRPC services.'),
+        host: key(
+          text,
+          'localhost',
+          'Address of the broker: `host`, `host:port`, `grpc://host:port` or a gRPC target. Separate several by commas.',
+        ),
+        port: key(port, '50051', 'Port of its gRPC services, if the address has none.'),
         token: optional(token, 'Bearer token sent with every call.'),
         tokenFile: optional(text, 'File with that token, read again for each connection.'),
         namespace: optional(text, 'Namespace to work in, for administrators of the default namespace.'),

@@ -1,4 +1,5 @@
 type Units = readonly (readonly [name: string, factor: number])[];
+type Spellings = readonly (readonly [unit: RegExp, factor: number])[];
 
 const DURATIONS: Units = [
   ['d', 86_400_000],
@@ -16,33 +17,47 @@ const SIZES: Units = [
   ['B', 1],
 ];
 
-/** Also accepted: the short forms of Kubernetes, and decimal units. */
-const ALSO_SIZES: Units = [
-  ['Ti', 2 ** 40],
-  ['Gi', 2 ** 30],
-  ['Mi', 2 ** 20],
-  ['Ki', 2 ** 10],
-  ['TB', 1e12],
-  ['GB', 1e9],
-  ['MB', 1e6],
-  ['KB', 1e3],
+/** The spellings of duration units, in any case. A lone `M` is refused, because it may mean a month. */
+const DURATION_SPELLINGS: Spellings = [
+  [/^(w|wks?|weeks?)$/i, 604_800_000],
+  [/^(d|days?)$/i, 86_400_000],
+  [/^(h|hrs?|hours?)$/i, 3_600_000],
+  [/^m$/, 60_000],
+  [/^(mins?|minutes?)$/i, 60_000],
+  [/^(s|secs?|seconds?)$/i, 1000],
+  [/^(ms|msecs?|millis|milliseconds?)$/i, 1],
+];
+
+/** The spellings of size units, in any case. As in Kubernetes, units with `i` are binary and the others decimal. */
+const SIZE_SPELLINGS: Spellings = [
+  [/^tib?$/i, 2 ** 40],
+  [/^gib?$/i, 2 ** 30],
+  [/^mib?$/i, 2 ** 20],
+  [/^kib?$/i, 2 ** 10],
+  [/^tb?$/i, 1e12],
+  [/^gb?$/i, 1e9],
+  [/^mb?$/i, 1e6],
+  [/^kb?$/i, 1e3],
+  [/^(b|bytes?)$/i, 1],
 ];
 
 /**
- * Parses a duration such as `500`, `500ms`, `1.5s`, `1h30m` or `7d`. Returns milliseconds, or undefined if it is not
- * a duration or not a whole number of milliseconds.
+ * Parses a duration such as `500`, `500ms`, `1.5s`, `2 min`, `1h30m` or `1w`. Returns milliseconds, or undefined if it
+ * is not a duration or not a whole number of milliseconds.
  */
 export function parseDuration(input: unknown): number | undefined {
-  return parseSum(input, DURATIONS);
+  return parseSum(input, DURATION_SPELLINGS, (amount, factor) => amount * factor);
 }
 
 /**
- * Parses a size such as `4096`, `64MiB`, `64Mi`, `1.5 GiB` or `10MB` (decimal), in any case. Returns bytes, or
- * undefined if it is not a size or not a whole number of bytes.
+ * Parses a size such as `4096`, `64MiB`, `64Mi`, `0.7 GiB`, `10MB` or `512M`. Returns bytes, or undefined if it is not
+ * a size. A fraction of a unit is rounded up to whole bytes, so it never becomes 0, which can mean "no limit".
  */
 export function parseSize(input: unknown): number | undefined {
-  const anyCase = [...SIZES, ...ALSO_SIZES].map(([name, factor]) => [name.toLowerCase(), factor] as const);
-  return parseSum(typeof input === 'string' ? input.toLowerCase() : input, anyCase);
+  return parseSum(input, SIZE_SPELLINGS, (amount, factor) => {
+    const bytes = amount * factor;
+    return factor === 1 ? bytes : whole(bytes) || Math.ceil(bytes);
+  });
 }
 
 /** The shortest exact form of a duration; {@link parseDuration} accepts it. */
@@ -55,17 +70,21 @@ export function formatSize(bytes: number): string {
   return formatIn(bytes, SIZES);
 }
 
-function parseSum(input: unknown, units: Units): number | undefined {
+function parseSum(
+  input: unknown,
+  units: Spellings,
+  scale: (amount: number, factor: number) => number,
+): number | undefined {
   if (typeof input === 'number') return whole(input);
   if (typeof input !== 'string' || input.length > 64) return undefined;
   const text = input.trim();
-  if (/^\d+$/.test(text)) return whole(Number(text));
+  if (/^\d[\d_]*$/.test(text)) return whole(Number(text.replaceAll('_', '')));
   let sum = 0;
   let read = 0;
-  for (const [part, amount, unit] of text.matchAll(/(\d+(?:\.\d+)?)\s*([a-z]+)\s*/g)) {
-    const factor = units.find(([name]) => name === unit)?.[1];
+  for (const [part, amount, unit = ''] of text.matchAll(/(\d*\.?\d+)\s*([a-z]+)\s*/gi)) {
+    const factor = units.find(([spelling]) => spelling.test(unit))?.[1];
     if (factor === undefined) return undefined;
-    sum += Number(amount) * factor;
+    sum += scale(Number(amount), factor);
     read += part.length;
   }
   return read > 0 && read === text.length ? whole(sum) : undefined;

@@ -14,6 +14,13 @@ describe('a duration', () => {
     ['1h30m', 5_400_000],
     ['1h 30m', 5_400_000],
     ['7d', 604_800_000],
+    ['1w', 604_800_000],
+    ['2 min', 120_000],
+    ['1 hour 30 minutes', 5_400_000],
+    ['30S', 30_000],
+    ['10 sec\r', 10_000],
+    ['.5s', 500],
+    ['60_000', 60_000],
   ])('%j is %d ms', (written, ms) => {
     expect(parseDuration(written)).toBe(ms);
   });
@@ -29,6 +36,10 @@ describe('a duration', () => {
     '1s!',
     's',
     '1e3',
+    '1M',
+    '1 month',
+    '1,5s',
+    '1.5.5s',
     NaN,
     -1,
     0.5,
@@ -65,11 +76,16 @@ describe('a size', () => {
     ['1.5 GiB', 1_610_612_736],
     ['1TiB', 2 ** 40],
     ['12B', 12],
+    ['512M', 512_000_000],
+    ['2g', 2_000_000_000],
+    ['0.7GiB', 751_619_277],
+    ['1.1KB', 1100],
+    ['0.0001K', 1],
   ])('%j is %d bytes', (written, bytes) => {
     expect(parseSize(written)).toBe(bytes);
   });
 
-  test.each(['', '1 M', '-5', '0.3B', '9007199254740993', '1PiB', 'MiB', {}])('%j is none', (written) => {
+  test.each(['', '1,5 GB', '-5', '0.3B', '9007199254740993', '1PiB', 'MiB', {}])('%j is none', (written) => {
     expect(parseSize(written)).toBeUndefined();
   });
 
