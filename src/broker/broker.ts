@@ -18,6 +18,7 @@ import { TextCache } from '../wire/text-cache.ts';
 import { Barrier } from './remote/barrier.ts';
 import { Guests } from './remote/guests.ts';
 import { Ingress } from './ingress.ts';
+import { DuplicateChecks } from './questions/duplicate-checks.ts';
 import { KnownTasks } from './questions/known-tasks.ts';
 import { LayoutFollower } from './layout.ts';
 import { MemoryMark } from './memory-mark.ts';
@@ -68,6 +69,8 @@ export interface BrokerOptions {
   readonly delivery: DeliveryDefaults & { readonly balance: Balance };
   /** Returns the current throttles of mailboxes. Default: none. */
   readonly throttles?: (() => Throttles) | undefined;
+  /** How long an aborted handler keeps its slot in a throttle at most, in milliseconds. Default: 10 s. */
+  readonly abortGraceMs?: number;
   readonly retention: Retention;
   readonly graceMs: number;
   /** Creates the links with other brokers, if there can be any, for this broker as an edge and as an owner. */
@@ -123,6 +126,7 @@ export class Broker {
   private readonly links: Links | undefined;
   private readonly cancellations: Cancellations;
   private readonly known: KnownTasks;
+  private readonly duplicates: DuplicateChecks;
   private readonly upkeeps: Upkeeps;
   private current: Phase = 'starting';
   private whenReady = (): void => {};
@@ -164,6 +168,7 @@ export class Broker {
       taskBytes: options.limits.taskBytes,
       batchTasks: options.limits.batchTasks,
       level: () => cluster.level,
+      checkDuplicates: (shard, entries, done) => this.duplicates.check(shard, entries, done),
       fullness: {
         crammed: (shard, waiting) => this.occupancy.crammed(shard, waiting),
         full: (shard, mailbox) => this.occupancy.full(shard, mailbox),
@@ -189,6 +194,7 @@ export class Broker {
           known,
           knownIds: options.knownIds,
           graceMs: options.graceMs,
+          abortGraceMs: options.abortGraceMs,
           traces: options.traces,
           throttles: options.throttles ?? (() => Throttles.none),
           tick,
@@ -256,6 +262,7 @@ export class Broker {
       });
     }
     this.known = new KnownTasks(this.router, (shard) => shards.owner(shard));
+    this.duplicates = new DuplicateChecks(this.router, (shard) => shards.owner(shard));
     this.cancellations = new Cancellations(this.router, this);
   }
 

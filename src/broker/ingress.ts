@@ -4,6 +4,7 @@ import { fnv1aText } from '../core/fnv1a.ts';
 import type { IdKey } from '../core/id-hash.ts';
 import { hashId, idKey } from '../core/id-hash.ts';
 import { DEFAULT_NAMESPACE, isIn } from '../core/namespace.ts';
+import { DuplicateStatus } from '../core/recent-duplicates.ts';
 import { Flag, Kind } from '../core/task-table.ts';
 import { checkRepeat } from '../core/timetable.ts';
 import type { Log } from '../log/log.ts';
@@ -19,6 +20,7 @@ import { readTasks, TasksRecordWriter } from '../wire/tasks-record.ts';
 import { TextCache } from '../wire/text-cache.ts';
 import { LAST_MS, rehashed, TaskScan, withId } from '../wire/envelope.ts';
 import type { Arriving } from './luggage.ts';
+import type { DuplicateChecks } from './questions/duplicate-checks.ts';
 import type { Done } from '../std/done.ts';
 import { Ticket } from './ticket.ts';
 
@@ -74,6 +76,7 @@ export interface IngressOptions {
   readonly random: Random;
   readonly metrics: Metrics;
   readonly fullness: Fullness;
+  readonly checkDuplicates: DuplicateChecks['check'];
   readonly taskBytes: number;
   readonly batchTasks: number;
   /** The level of the cluster, see `Cluster.level`. */
@@ -108,6 +111,15 @@ export interface Publication {
   readonly assigned: (index: number, id: string) => void;
   /** Called for each broadcast, with the number of recipients. */
   readonly recipients: (index: number, count: number) => void;
+  /** Default: no task is checked. */
+  readonly duplicates?: DuplicateReports | undefined;
+}
+
+/** For a publisher that wants to know whether the ids of its tasks were already in use. */
+export interface DuplicateReports {
+  isChecked(index: number): boolean;
+  /** Called before the ticket is settled, for each checked task whose status is known. */
+  report(index: number, isDuplicate: boolean): void;
 }
 
 /** Items of a batch whose outcome depends on the same record. */
@@ -122,9 +134,17 @@ interface Item {
   readonly index: number;
 }
 
+/** An item whose publisher wants to know whether it is a duplicate. */
+interface Check extends Item {
+  /** Its index in the record. */
+  readonly entry: number;
+  readonly duplicates: DuplicateReports;
+}
+
 interface Pending {
   readonly writer: TasksRecordWriter;
   shares: Share[];
+  checks: Check[];
   forwards: ((error: HubError | undefined) => void)[];
   behind: (() => void)[];
   readonly sealed: Sealed[];
@@ -136,7 +156,9 @@ interface Pending {
 
 interface Sealed {
   readonly record: Buffer;
+  readonly tag: number;
   readonly shares: Share[];
+  readonly checks: readonly Check[];
   readonly forwards: ((error: HubError | undefined) => void)[];
   /** Called when it is known whether the log has the record. */
   readonly behind: (() => void)[];
@@ -289,10 +311,19 @@ export class Ingress {
       const full = barred ?? this.full(shard, scan.mailbox);
       // It may say something else than the one that is known.
       if (full && scan.head.kind === Kind.schedule) throw full;
+      const duplicates = publication.duplicates?.isChecked(index) ? publication.duplicates : undefined;
       if (full) {
         const hash = Uint32Array.from(scan.head.hash);
-        this.behindAppends(shard, () => this.refuseUnknown(shard, hash, [{ ticket, index }], full));
-      } else this.add(shard, body, from, to, index, ticket);
+        this.behindAppends(shard, () =>
+          this.refuseUnknown(shard, hash, [{ ticket, index }], full, duplicates),
+        );
+        return;
+      }
+      this.add(shard, body, from, to, index, ticket);
+      if (duplicates) {
+        const { checks, writer } = this.pendingOf(shard);
+        checks.push({ ticket, index, entry: writer.count - 1, duplicates });
+      }
     } catch (error) {
       this.refuse(ticket, index, toHubError(error));
     }
@@ -410,6 +441,7 @@ export class Ingress {
     return (this.pending[shard] ??= {
       writer: new TasksRecordWriter(),
       shares: [],
+      checks: [],
       forwards: [],
       behind: [],
       sealed: [],
@@ -443,12 +475,14 @@ export class Ingress {
     if (pending.writer.count === 0) return;
     const { random, clock, metrics } = this.options;
     metrics.appendTasks.observe(pending.writer.count);
-    const record = pending.writer.finish(random.uint32(), clock.now());
+    const tag = random.uint32();
+    const record = pending.writer.finish(tag, clock.now());
     this.waitingBytes += record.length;
     pending.waiting += record.length;
-    const { shares, forwards, behind } = pending;
-    pending.sealed.push({ record, shares, forwards, behind });
+    const { shares, checks, forwards, behind } = pending;
+    pending.sealed.push({ record, tag, shares, checks, forwards, behind });
     pending.shares = [];
+    pending.checks = [];
     pending.forwards = [];
     pending.behind = [];
   }
@@ -475,7 +509,7 @@ export class Ingress {
     log.append(
       shard,
       { subject: 'tasks', bytes: sealed.record, id, settles: sealed.forwards.length > 0 },
-      (error) => {
+      (error, sequence) => {
         if (error) metrics.appendFailures.of(error.code).add();
         const undecided = error?.code === 'unavailable';
         // The clock may have been set back.
@@ -489,6 +523,9 @@ export class Ingress {
         pending.waiting -= sealed.record.length;
         metrics.appendSeconds.observe((clock.now() - since) / 1000);
         if (!error) metrics.appendBytes.add(sealed.record.length);
+        // A repeated append may have stored the record twice, and the second copy would be all duplicates.
+        if (!error && attempt === 0 && sealed.checks.length > 0)
+          this.reportDuplicates(shard, sequence, sealed);
         if (error) this.refuseAll(shard, sealed, error);
         else for (const { ticket, indexes } of sealed.shares) ticket.done(indexes.length);
         for (const done of sealed.forwards) done(error);
@@ -496,6 +533,20 @@ export class Ingress {
         this.flush(shard, pending, undecided ? since : undefined);
       },
     );
+  }
+
+  /** Delays the tickets of the checked tasks in a stored record until the owner has said which ones are duplicates. */
+  private reportDuplicates(shard: number, sequence: number, { tag, checks }: Sealed): void {
+    for (const { ticket } of checks) ticket.expectOneMore();
+    const indexes = checks.map(({ entry }) => entry);
+    this.options.checkDuplicates(shard, { sequence, tag, indexes }, (statuses) => {
+      for (const [at, { ticket, index, duplicates }] of checks.entries()) {
+        const status = statuses[at] ?? DuplicateStatus.unknown;
+        if (status !== DuplicateStatus.unknown)
+          duplicates.report(index, status === DuplicateStatus.duplicate);
+        ticket.done(1);
+      }
+    });
   }
 
   /** Refuses the tasks of a record that was not stored. */
@@ -515,12 +566,20 @@ export class Ingress {
   }
 
   /** Refuses tasks, except those that were accepted before. These are only published again because the ack was lost. */
-  private refuseUnknown(shard: number, hashes: Uint32Array, items: readonly Item[], error: HubError): void {
+  private refuseUnknown(
+    shard: number,
+    hashes: Uint32Array,
+    items: readonly Item[],
+    error: HubError,
+    duplicates?: DuplicateReports,
+  ): void {
     if (items.length === 0) return;
     this.options.fullness.known(shard, hashes, (unasked, known) => {
       for (const [at, { ticket, index }] of items.entries()) {
-        if (known?.[at] === true) ticket.done(1);
-        else this.refuse(ticket, index, unasked ?? error);
+        if (known?.[at] === true) {
+          duplicates?.report(index, true);
+          ticket.done(1);
+        } else this.refuse(ticket, index, unasked ?? error);
       }
     });
   }

@@ -16,7 +16,7 @@ import type { Death, DeathReason, ShardState } from '../core/shard-state.ts';
 import { DEATHS } from '../core/shard-state.ts';
 import { Flag, Kind } from '../core/task-table.ts';
 import { checkRepeat } from '../core/timetable.ts';
-import { clipped, HubError } from '../std/errors.ts';
+import { HubError } from '../std/errors.ts';
 import type { EntryHead } from '../wire/entry.ts';
 import { encodeEntry, entryBody, entryHash, resultHead, sessionWords } from '../wire/entry.ts';
 import { TextCache } from '../wire/text-cache.ts';
@@ -25,6 +25,7 @@ import type { ImportedTask } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { ImportedTaskSchema } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../wire/gen/agenthub/v1/task_pb.ts';
+import { readFailure, writeFailure } from '../wire/failure-text.ts';
 import { milliseconds } from '../wire/milliseconds.ts';
 import { movedEntry } from '../wire/moved-entry.ts';
 import { originOf } from './owner/facts.ts';
@@ -50,6 +51,7 @@ export function packed(state: ShardState, slot: number, generation: string): Imp
   const flags = tasks.flags[slot]!;
   const name = mailboxes.name(tasks.mailbox[slot]!);
   const death = deaths.get(slot);
+  const failure = readFailure(death?.error ?? '');
   return create(ImportedTaskSchema, {
     content: { case: isResult ? 'result' : 'task', value },
     mailbox: livingMailbox(name),
@@ -60,7 +62,9 @@ export function packed(state: ShardState, slot: number, generation: string): Imp
     notBeforeMs: milliseconds(tasks.notBefore[slot]!),
     deadlineMs: flags & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
     deadReason: death?.reason ?? '',
-    deadError: death?.error ?? '',
+    deadError: failure.error,
+    deadExecutor: failure.executor,
+    deadStack: failure.stack,
     deadAtMs: milliseconds(death?.at ?? 0),
   });
 }
@@ -173,11 +177,18 @@ function entryOf(
   return movedEntry(moved, hash, encodeEntry(head, body));
 }
 
-function deathOf({ deadReason, deadError, deadAtMs }: ImportedTask): Death | undefined {
+function deathOf({
+  deadReason,
+  deadError,
+  deadExecutor,
+  deadStack,
+  deadAtMs,
+}: ImportedTask): Death | undefined {
   if (deadReason === '') return undefined;
   const reason = deadReason as DeathReason;
   if (!DEATHS.includes(reason)) throw bad('dead_reason', `must be one of ${DEATHS.join(', ')}`);
-  return { reason, error: clipped(deadError), at: Number(deadAtMs) };
+  const error = writeFailure({ error: deadError, executor: deadExecutor, stack: deadStack });
+  return { reason, error, at: Number(deadAtMs) };
 }
 
 function readResult(body: Uint8Array): Result {

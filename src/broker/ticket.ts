@@ -19,6 +19,11 @@ export class Ticket {
     if (count === 0) settled(this);
   }
 
+  /** Makes the ticket wait for one more call of {@link done}. */
+  expectOneMore(): void {
+    this.left++;
+  }
+
   /** Reports that this many items are as durable as the log. */
   done(count: number): void {
     this.left -= count;

@@ -143,6 +143,11 @@ export class TaskTable {
     for (let slot = 0; slot < this.fresh; slot++) if (this.state[slot] !== State.free) yield slot;
   }
 
+  /** The slot that was taken last; -1 if there is none. */
+  get newest(): number {
+    return this.cursor - 1;
+  }
+
   /** One more than the highest slot ever used. */
   get end(): number {
     return this.fresh;

@@ -8,7 +8,7 @@ import type { ServerCall } from '../grpc/call.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import { asBuffer } from '../wire/bytes.ts';
-import { Ranges } from '../wire/client-frame.ts';
+import { addIndexes, Ranges } from '../wire/client-frame.ts';
 import type {
   CancelTaskRequest,
   CancelTaskResponse,
@@ -26,8 +26,7 @@ import {
   MailboxPartSchema,
   PublishResponseSchema,
 } from '../wire/gen/agenthub/v1/broker_pb.ts';
-import { AssignedIdSchema, RecipientsSchema } from '../wire/gen/agenthub/v1/session_pb.ts';
-import type { AssignedId, CancelOutcome, Recipients } from '../wire/gen/agenthub/v1/session_pb.ts';
+import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import { Scanner } from '../wire/scanner.ts';
 import { refusalOf, statusOf } from './faults.ts';
 import type { Implementation } from './implementation.ts';
@@ -36,6 +35,7 @@ import { promised, unary } from './calls.ts';
 import type { FairShare } from '../broker/fair-share.ts';
 import { MemberViews } from './members.ts';
 import type { Principals } from './principals.ts';
+import { PublishReport } from './publish-report.ts';
 import { durabilityOf, durabilityRefusal } from './durability.ts';
 import type { Connection, SessionsDoor } from './sessions-door.ts';
 import type { BrokerFacts } from './status.ts';
@@ -172,18 +172,17 @@ export class NativeEdge {
   private publish(request: Buffer, admission: Admission, carried: Carried): Promise<Buffer> {
     const { broker, tenants, fair } = this.options;
     const { names } = admission;
-    const { tasks, durability } = readPublish(request);
+    const { tasks, durability, checked } = readPublish(request);
     const level = durabilityOf(broker.log.durability);
     const refusal = durabilityRefusal(broker.log, durability);
     if (refusal) throw refusal;
     const held = this.options.principals.hold(admission, request.length);
     return new Promise((resolve) => {
-      const assigned: AssignedId[] = [];
-      const recipients: Recipients[] = [];
+      const report = new PublishReport(checked);
       const ticket = new Ticket(tasks.count, ({ refused }) => {
         held.release();
         const refusals = refused.map(({ index, error }) => refusalOf(index, names.error(error)));
-        const ack = { durability: level, refused: refusals, assigned, recipients };
+        const ack = { durability: level, refused: refusals, ...report.fields };
         resolve(asBuffer(toBinary(PublishResponseSchema, create(PublishResponseSchema, { ack }))));
       });
       const tenant = tenants.of(names);
@@ -194,8 +193,7 @@ export class NativeEdge {
           guard: admission.guard(admission.rights),
           refusal: held.refusal,
           ticket,
-          assigned: (index, id) => assigned.push(create(AssignedIdSchema, { index, id })),
-          recipients: (index, count) => recipients.push(create(RecipientsSchema, { index, count })),
+          ...report.callbacks,
         }),
       );
     });
@@ -259,17 +257,23 @@ export class NativeEdge {
   }
 }
 
-function readPublish(request: Buffer): { tasks: Ranges; durability: number } {
+function readPublish(request: Buffer): {
+  tasks: Ranges;
+  durability: number;
+  checked: Set<number> | undefined;
+} {
   const scanner = new Scanner();
   const tasks = new Ranges();
   let durability = 0;
+  let checked: Set<number> | undefined;
   scanner.open(request, 0, request.length);
   while (scanner.next()) {
     if (scanner.field === 1) {
       scanner.expectBytes('tasks');
       tasks.add(scanner.start, scanner.stop);
     } else if (scanner.field === 2) durability = scanner.value;
+    else if (scanner.field === 3) checked = addIndexes(scanner, checked);
   }
   if (tasks.count === 0) throw new HubError('invalid', 'tasks must not be empty', { field: 'tasks' });
-  return { tasks, durability };
+  return { tasks, durability, checked };
 }

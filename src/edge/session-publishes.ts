@@ -1,16 +1,14 @@
-import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../broker/broker.ts';
 import { Ticket } from '../broker/ticket.ts';
 import { ChurnMap } from '../std/churn-map.ts';
 import type { Clock } from '../std/clock.ts';
 import type { Ranges } from '../wire/client-frame.ts';
-import type { AssignedId, Recipients } from '../wire/gen/agenthub/v1/session_pb.ts';
-import { AssignedIdSchema, RecipientsSchema } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { Clearance } from './clearance.ts';
 import { durabilityOf, durabilityRefusal } from './durability.ts';
 import { refusalOf } from './faults.ts';
 import type { Outbound, Transport } from './outbound.ts';
 import type { Principals } from './principals.ts';
+import { PublishReport } from './publish-report.ts';
 import type { Tenant } from './tenants.ts';
 import type { Traffic } from './traffic.ts';
 
@@ -72,7 +70,13 @@ export class SessionPublishes {
   }
 
   /** Publishes the serialized tasks in `bytes`. The batch is acknowledged when all of them are durable or refused. */
-  take(batch: number, durability: number, bytes: Uint8Array, tasks: Ranges): void {
+  take(
+    batch: number,
+    durability: number,
+    bytes: Uint8Array,
+    tasks: Ranges,
+    checked?: ReadonlySet<number>,
+  ): void {
     const { session, broker, tenant, principals, clearance, reads, outbound, traffic } = this.options;
     // Some clients number nothing, so two batches with the number 0 are not the same.
     const key = batch === 0 ? --this.unnumbered : batch;
@@ -85,8 +89,7 @@ export class SessionPublishes {
     const pending: Waiting = { saidOn: outbound.transport, place: this.taken++ };
     this.waiting.set(key, pending);
     const level = durabilityOf(broker.log.durability);
-    const assigned: AssignedId[] = [];
-    const recipients: Recipients[] = [];
+    const report = new PublishReport(checked);
     const held = principals?.hold(clearance.admission, tasks.bytes);
     const ticket = new Ticket(tasks.count, ({ refused }) => {
       held?.release();
@@ -94,9 +97,9 @@ export class SessionPublishes {
       this.follow();
       // The client has reconnected and will send the batch again, which may go better then.
       if (pending.saidOn !== outbound.transport) return;
-      if (refused.length + assigned.length + recipients.length === 0) return outbound.published(batch, level);
+      if (refused.length === 0 && report.fields === undefined) return outbound.published(batch, level);
       const refusals = refused.map(({ index, error }) => refusalOf(index, error));
-      const ack = { batch: BigInt(batch), durability: level, refused: refusals, assigned, recipients };
+      const ack = { batch: BigInt(batch), durability: level, refused: refusals, ...report.fields };
       outbound.say({ publishAck: [ack] });
     });
     const refusal = durabilityRefusal(broker.log, durability);
@@ -111,8 +114,7 @@ export class SessionPublishes {
       refusal: held?.refusal,
       ticket,
       traffic,
-      assigned: (index, id) => assigned.push(create(AssignedIdSchema, { index, id })),
-      recipients: (index, count) => recipients.push(create(RecipientsSchema, { index, count })),
+      ...report.callbacks,
     });
   }
 }

@@ -426,8 +426,14 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     this.starving.delete(attachment);
   }
 
-  publish(batch: number, durability: number, bytes: Uint8Array, tasks: Ranges): void {
-    this.publishes.take(batch, durability, bytes, tasks);
+  publish(
+    batch: number,
+    durability: number,
+    bytes: Uint8Array,
+    tasks: Ranges,
+    checked?: ReadonlySet<number>,
+  ): void {
+    this.publishes.take(batch, durability, bytes, tasks, checked);
   }
 
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void {

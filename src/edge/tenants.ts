@@ -342,7 +342,7 @@ export class Tenant {
       if (accepted > 0) ticket.done(accepted);
     });
     if (indexes.length > 0) {
-      const { assigned, recipients } = publication;
+      const { assigned, recipients, duplicates } = publication;
       broker.intake.publish(entered, places, {
         ...publication,
         ...(names.isDefault ? {} : { namespace: names.namespace }),
@@ -350,6 +350,10 @@ export class Tenant {
         ticket: inner,
         assigned: (index, id) => assigned(indexes[index]!, id),
         recipients: (index, count) => recipients(indexes[index]!, count),
+        duplicates: duplicates && {
+          isChecked: (index) => duplicates.isChecked(indexes[index]!),
+          report: (index, isDuplicate) => duplicates.report(indexes[index]!, isDuplicate),
+        },
       });
     }
     for (const { index, error } of refused) {

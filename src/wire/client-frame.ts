@@ -97,8 +97,14 @@ export interface ClientFrameVisitor {
   hello(hello: Hello): void;
   attach(attach: Attach): void;
   detach(detach: Detach): void;
-  /** `tasks` are the positions of serialized tasks in `bytes`. */
-  publish(batch: number, durability: number, bytes: Uint8Array, tasks: Ranges): void;
+  /** `tasks` are the positions of serialized tasks in `bytes`; `checked` is `check_duplicates`, if not empty. */
+  publish(
+    batch: number,
+    durability: number,
+    bytes: Uint8Array,
+    tasks: Ranges,
+    checked?: ReadonlySet<number>,
+  ): void;
   /** `settlements` are the positions of serialized settlements in `bytes`, to be read with {@link SettlementScan}. */
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void;
   extend(extend: Extend): void;
@@ -149,17 +155,19 @@ export class ClientFrameReader {
     const { inner, ranges } = this;
     let batch = 0;
     let durability = 0;
+    let checked: Set<number> | undefined;
     ranges.clear();
     inner.open(bytes, start, end);
     while (inner.next()) {
       if (inner.field === 1) batch = batchIn(inner);
       else if (inner.field === 3) durability = inner.value;
+      else if (inner.field === 4) checked = addIndexes(inner, checked);
       else if (inner.field === 2) {
         inner.expectBytes('publish.tasks');
         ranges.add(inner.start, inner.stop);
       }
     }
-    visitor.publish(batch, durability, bytes, ranges);
+    visitor.publish(batch, durability, bytes, ranges, checked);
     ranges.clear();
   }
 
@@ -178,6 +186,19 @@ export class ClientFrameReader {
     visitor.settle(batch, bytes, ranges);
     ranges.clear();
   }
+}
+
+/**
+ * Adds the values of the scanner's current field, `check_duplicates`, to a set, and returns the set.
+ *
+ * @throws HubError `invalid` if the field is malformed, or no batch can have such an index.
+ */
+export function addIndexes(scanner: Scanner, indexes = new Set<number>()): Set<number> {
+  scanner.forEachVarint('check_duplicates', (index) => {
+    if (index >= MOST_ITEMS) throw malformed(`check_duplicates has the index ${index}`, 'check_duplicates');
+    indexes.add(index);
+  });
+  return indexes;
 }
 
 /** The number of a batch, which the ack repeats. */
@@ -226,6 +247,8 @@ export class SettlementScan {
   contentTypeEnd = 0;
   errorStart = 0;
   errorEnd = 0;
+  stackStart = 0;
+  stackEnd = 0;
   retryable = false;
   /** The minimum time before a failed or released task is delivered again; 0 for the usual one. */
   retryAfterMs = 0;
@@ -247,6 +270,8 @@ export class SettlementScan {
     this.contentTypeEnd = 0;
     this.errorStart = 0;
     this.errorEnd = 0;
+    this.stackStart = 0;
+    this.stackEnd = 0;
     this.retryable = false;
     this.retryAfterMs = 0;
     this.headers.clear();
@@ -305,6 +330,10 @@ export class SettlementScan {
         checkUtf8(bytes, inner.start, inner.stop, 'failed.content_type');
         this.contentTypeStart = inner.start;
         this.contentTypeEnd = inner.stop;
+      } else if (inner.field === 6) {
+        inner.expectBytes('failed.stack');
+        this.stackStart = inner.start;
+        this.stackEnd = inner.stop;
       }
     }
   }

@@ -82,6 +82,15 @@ export class Scanner {
     if (this.wireType !== 0) throw malformed(`${name} has the wrong wire type`, name);
   }
 
+  /** Visits the values of the current field, which is a repeated varint, packed or not. */
+  forEachVarint(name: string, visit: (value: number) => void): void {
+    if (this.wireType === 0) return visit(this.value);
+    this.expectBytes(name);
+    this.at = this.start;
+    while (this.at < this.stop) visit(this.varint());
+    if (this.at > this.stop) throw malformed(`${name} ends in the middle of a number`, name);
+  }
+
   private skip(bytes: number): void {
     this.at += bytes;
     if (this.at > this.end) throw malformed('the message ends in the middle of a field');

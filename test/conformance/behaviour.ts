@@ -45,7 +45,7 @@ export interface Deployment {
 export const SETTINGS: Settings = {
   shards: 6,
   session: { heartbeatMs: '500ms', timeoutMs: '60s', graceMs: '60s' },
-  delivery: { backoffInitialMs: '0', backoffMaxMs: '1m' },
+  delivery: { backoffInitialMs: '0', backoffMaxMs: '1m', throttles: 'type:throttled-*=1' },
   limits: { mailboxDepth: 1000, taskBytes: '64KiB' },
 };
 
@@ -480,7 +480,75 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       });
     });
 
+    describe('duplicate checks', () => {
+      test('an ack tells new tasks from duplicates, for the tasks that were checked', async () => {
+        const to = d().name('indexer');
+        const publisher = await agentAt(d().near);
+        await publisher.publish([
+          { to, id: 'live' },
+          { to, id: 'ended' },
+        ]);
+        await d().near.call(Broker.method.cancelTask, { mailbox: to, taskId: 'ended' });
+        const ids = ['live', 'new', 'ended', 'new', 'live', 'unchecked'];
+        const ack = await publisher.publish(
+          ids.map((id) => ({ to, id })),
+          0,
+          [0, 1, 2, 3],
+        );
+        expect(ack).toMatchObject({ refused: [], duplicates: [0, 2, 3], created: [1] });
+      });
+
+      test('exactly one of several simultaneous unary publishes of an id is new', async () => {
+        const request = { tasks: [{ to: d().name('indexer'), id: 'doc' }], checkDuplicates: [0] };
+        const responses = await Promise.all(
+          [d().near, d().far, d().near, d().far].map((broker) => broker.call(Broker.method.publish, request)),
+        );
+        expect(responses.flatMap(({ ack }) => ack!.created)).toHaveLength(1);
+        expect(responses.flatMap(({ ack }) => ack!.duplicates)).toHaveLength(3);
+      });
+    });
+
+    test('a cancelled task keeps its slot in a throttle until its worker releases the lease', async () => {
+      const to = `type:${d().name('throttled')}`;
+      const doer = await attached(d().far, to);
+      await (
+        await agentAt(d().near)
+      ).publish([
+        { to, id: 'first' },
+        { to, id: 'second' },
+      ]);
+      const { lease } = await doer.delivery();
+      await d().near.call(Broker.method.cancelTask, { mailbox: to, taskId: 'first' });
+      await doer.abort();
+      expect(await taskOf(to, 'second')).toMatchObject({ waitsFor: WaitCause.THROTTLE });
+      doer.release(lease);
+      await doer.settled();
+      expect(await stateOf(to, 'second')).toBe(TaskState.RUNNING);
+    });
+
     describe('what fails', () => {
+      test('a dead letter has the executor and the stack, and the result has no stack', async () => {
+        const [to, requester] = [d().name('clerk'), d().name('planner')];
+        const planner = await attached(d().near, `reply:${requester}`);
+        const doer = await attached(d().far, to);
+        await planner.publish([{ to, id: 'a', requester }]);
+        const [error, stack] = ['KeyError: form', 'Traceback:\n  File "clerk.py", line 7'];
+        doer.fail((await doer.delivery()).lease, { error, stack });
+        expect((await planner.delivery()).result).toMatchObject({ error, executor: to });
+        const request = { mailbox: to, taskId: 'a', includeResult: true };
+        const { task, result } = await d().near.call(Broker.method.getTask, request);
+        expect(task).toMatchObject({ deadError: error, deadStack: stack, executor: to });
+        expect(result).toMatchObject({ error, executor: to });
+      });
+
+      test('a dead letter names the worker that exceeded the time limit', async () => {
+        const to = d().name('clerk');
+        const doer = await attached(d().far, to);
+        await doer.publish([{ to, id: 'a', maxRunMs: 50, maxAttempts: 1 }]);
+        await becomes(to, 'a', TaskState.DEAD);
+        expect(await taskOf(to, 'a')).toMatchObject({ executor: to, deadStack: '' });
+      });
+
       test('for good says why, is a dead letter, and can be replayed', async () => {
         const to = d().name('clerk');
         const hub = await asker();

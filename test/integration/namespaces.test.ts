@@ -51,6 +51,19 @@ test('two tenants with the same agents, capabilities and task ids see nothing of
   await twoTenants(hub, hub);
 });
 
+test('duplicates are reported by their index in the batch, and only within a namespace', async () => {
+  const task = { to: 'indexer', id: 'doc' };
+  const publish = async (token: string) => {
+    const request = { tasks: [{ to: 'no\nmailbox' }, task], checkDuplicates: [1] };
+    return (await hub.call(Broker.method.publish, request, as(token))).ack;
+  };
+  expect(await publish(ACME)).toMatchObject({ refused: [{ index: 0 }], created: [1], duplicates: [] });
+  expect(await publish(GLOBEX)).toMatchObject({ created: [1], duplicates: [] });
+  expect(await publish(ACME)).toMatchObject({ created: [], duplicates: [1] });
+  for (const token of [ACME, GLOBEX])
+    await hub.call(Broker.method.cancelTask, { mailbox: task.to, taskId: task.id }, as(token));
+});
+
 test('a task that repeats does so in its namespace, and each run is answered there', async () => {
   const planner = await Agent.connect(hub, {}, ACME);
   await planner.attach(1, 'reply:planner', { agent: 'planner' });

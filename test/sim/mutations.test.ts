@@ -18,6 +18,7 @@ import { KnownTasks } from '../../src/broker/questions/known-tasks.ts';
 import { Owner } from '../../src/broker/owner/owner.ts';
 import { Parcels } from '../../src/broker/owner/parcels.ts';
 import { Schedules } from '../../src/broker/owner/schedules.ts';
+import { Throttling } from '../../src/broker/owner/throttling.ts';
 import { Trials } from '../../src/broker/owner/trials.ts';
 import { Batches } from '../../src/core/batches.ts';
 import { Dedup } from '../../src/core/dedup.ts';
@@ -28,6 +29,7 @@ import { Flag, NONE } from '../../src/core/task-table.ts';
 import { Session } from '../../src/edge/session.ts';
 import { FileLog } from '../../src/log/file.ts';
 import type { Append, LogReader } from '../../src/log/log.ts';
+import type { Timer } from '../../src/std/clock.ts';
 import { HubError } from '../../src/std/errors.ts';
 import { Entry } from '../../src/wire/entry.ts';
 import { TaskScan } from '../../src/wire/envelope.ts';
@@ -38,6 +40,7 @@ import { replace } from '../support/sim/planted.ts';
 import { PoisonWorld } from '../support/sim/poison-world.ts';
 import { ScheduleWorld } from '../support/sim/schedule-world.ts';
 import { TappedLog } from '../support/sim/shadows.ts';
+import { ThrottleWorld } from '../support/sim/throttle-world.ts';
 import { World } from '../support/sim/world.ts';
 
 /** Seeds within which every bug must be found. */
@@ -273,8 +276,21 @@ const SCHEDULES: typeof BUGS = {
   'a run does not wait for the end of the last one': () => replace(Schedules, 'isLive', () => false),
 };
 
+/** Bugs that only show when handlers of a throttled mailbox are aborted. */
+const THROTTLES: typeof BUGS = {
+  'an aborted handler frees its slot in the throttle at once': () =>
+    replace(Throttling, 'aborted', () => undefined),
+  'an aborted handler keeps its slot in the throttle after it has returned': () =>
+    replace(Throttling, 'settled', () => undefined),
+  'an aborted handler that never returns keeps its slot in the throttle for ever': () =>
+    replace(Throttling, 'aborted', (self: { stopping: Map<string, { grace: Timer }> }, original, args) => {
+      original(...args);
+      for (const { grace } of self.stopping.values()) grace.cancel();
+    }),
+};
+
 /** The first broken promise that a seed finds. Other errors are faults of the planted code, which may be outdated. */
-function firstFound(Life: typeof World | typeof PoisonWorld | typeof ScheduleWorld): Broken | undefined {
+function firstFound(Life: new (seed: number) => { run(): void }): Broken | undefined {
   for (let seed = 1; seed <= SEEDS; seed++) {
     try {
       new Life(seed).run();
@@ -293,6 +309,7 @@ describe('the simulation finds that', () => {
     ...Object.entries(BUGS).map(([name, plant]) => [name, plant, World] as const),
     ...Object.entries(POISON).map(([name, plant]) => [name, plant, PoisonWorld] as const),
     ...Object.entries(SCHEDULES).map(([name, plant]) => [name, plant, ScheduleWorld] as const),
+    ...Object.entries(THROTTLES).map(([name, plant]) => [name, plant, ThrottleWorld] as const),
   ];
   run.each(planted)(
     '%s',

@@ -113,9 +113,15 @@ export class Agent {
     return this.attachments.next((answer) => answer.attachment === attachment);
   }
 
-  async publish(tasks: readonly TaskInit[], durability: Durability = 0): Promise<PublishAck> {
+  async publish(
+    tasks: readonly TaskInit[],
+    durability: Durability = 0,
+    checkDuplicates: number[] = [],
+  ): Promise<PublishAck> {
     const batch = BigInt(++this.batch);
-    this.send({ publish: [{ batch, tasks: tasks.map((task) => create(TaskSchema, task)), durability }] });
+    this.send({
+      publish: [{ batch, tasks: tasks.map((task) => create(TaskSchema, task)), durability, checkDuplicates }],
+    });
     return this.publishAcks.next((ack) => ack.batch === batch);
   }
 

@@ -59,6 +59,7 @@ export class Town {
       taskBytes: 1000,
       batchTasks: 1000,
       level: () => 2,
+      checkDuplicates: (_shard, _entries, done) => done([]),
       fullness: {
         crammed: () => undefined,
         full: () => undefined,

@@ -745,9 +745,12 @@ type ImportedTask struct {
 	DeadlineMs   int64 `protobuf:"varint,9,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
 	// For dead letters: the reason, the last error, and the time of death. A result that is kept in the place of its task
 	// has a reason and a time, too.
-	DeadReason    string `protobuf:"bytes,10,opt,name=dead_reason,json=deadReason,proto3" json:"dead_reason,omitempty"`
-	DeadError     string `protobuf:"bytes,11,opt,name=dead_error,json=deadError,proto3" json:"dead_error,omitempty"`
-	DeadAtMs      int64  `protobuf:"varint,12,opt,name=dead_at_ms,json=deadAtMs,proto3" json:"dead_at_ms,omitempty"`
+	DeadReason string `protobuf:"bytes,10,opt,name=dead_reason,json=deadReason,proto3" json:"dead_reason,omitempty"`
+	DeadError  string `protobuf:"bytes,11,opt,name=dead_error,json=deadError,proto3" json:"dead_error,omitempty"`
+	DeadAtMs   int64  `protobuf:"varint,12,opt,name=dead_at_ms,json=deadAtMs,proto3" json:"dead_at_ms,omitempty"`
+	// For dead letters: the agent that made the last attempt, without its namespace, and the stack trace of its error.
+	DeadExecutor  string `protobuf:"bytes,13,opt,name=dead_executor,json=deadExecutor,proto3" json:"dead_executor,omitempty"`
+	DeadStack     string `protobuf:"bytes,14,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -875,6 +878,20 @@ func (x *ImportedTask) GetDeadAtMs() int64 {
 		return x.DeadAtMs
 	}
 	return 0
+}
+
+func (x *ImportedTask) GetDeadExecutor() string {
+	if x != nil {
+		return x.DeadExecutor
+	}
+	return ""
+}
+
+func (x *ImportedTask) GetDeadStack() string {
+	if x != nil {
+		return x.DeadStack
+	}
+	return ""
 }
 
 type isImportedTask_Content interface {
@@ -2541,7 +2558,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\".\n" +
 	"\x14PurgeMailboxResponse\x12\x16\n" +
-	"\x06purged\x18\x01 \x01(\x04R\x06purged\"\x84\x03\n" +
+	"\x06purged\x18\x01 \x01(\x04R\x06purged\"\xc8\x03\n" +
 	"\fImportedTask\x12\x14\n" +
 	"\x04task\x18\x01 \x01(\fH\x00R\x04task\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x12\x18\n" +
@@ -2560,7 +2577,10 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"dead_error\x18\v \x01(\tR\tdeadError\x12\x1c\n" +
 	"\n" +
-	"dead_at_ms\x18\f \x01(\x03R\bdeadAtMsB\t\n" +
+	"dead_at_ms\x18\f \x01(\x03R\bdeadAtMs\x12#\n" +
+	"\rdead_executor\x18\r \x01(\tR\fdeadExecutor\x12\x1d\n" +
+	"\n" +
+	"dead_stack\x18\x0e \x01(\tR\tdeadStackB\t\n" +
 	"\acontent\"E\n" +
 	"\x12ImportTasksRequest\x12/\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x19.agenthub.v1.ImportedTaskR\x05tasks\"E\n" +

@@ -1,4 +1,5 @@
 import { Awaiting, type Awaited } from '../../core/awaiting.ts';
+import { bareName } from '../../core/namespace.ts';
 import type { DeathReason, ShardState } from '../../core/shard-state.ts';
 import { Outcome } from '../../core/shard-state.ts';
 import { Flag, Kind, MOST_DELIVERIES, State } from '../../core/task-table.ts';
@@ -8,6 +9,7 @@ import { backoff } from '../../std/backoff.ts';
 import { clipped } from '../../std/errors.ts';
 import { RecentKeys } from '../../std/recent-keys.ts';
 import { entryMaxAttempts } from '../../wire/entry.ts';
+import { writeFailure } from '../../wire/failure-text.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Posting } from '../../wire/owner-record.ts';
 import type { ResultPayload } from '../../wire/result.ts';
@@ -34,6 +36,8 @@ export interface DeliveryDefaults {
 export interface Answer {
   readonly executor: string;
   readonly payload: ResultPayload | undefined;
+  /** The stack trace of a failure. */
+  readonly stack?: string;
 }
 
 const NOBODY: Answer = { executor: '', payload: undefined };
@@ -299,7 +303,7 @@ export class Endings {
       slot,
       holders.delivery(slot),
       reason,
-      lastWords(error, by),
+      failureText(error, by, by.executor || (holders.isHeld(slot) ? holders.executor(slot) : '')),
       counts,
     );
     const attempts = holders.attempts(slot) + (counts ? 1 : 0);
@@ -384,8 +388,9 @@ export class Endings {
   }
 }
 
-/** What a dead letter says: the error, and what its worker has sent with it if that is text. */
-function lastWords(error: string, { payload }: Answer): string {
+/** The text of a dead letter. Its error includes the payload of the failure, if that is text. */
+function failureText(error: string, { payload, stack = '' }: Answer, executor: string): string {
   const details = payload ? answerText(payload) : '';
-  return clipped([error, details].filter((part) => part !== '').join('\n'));
+  const message = [error, details].filter((part) => part !== '').join('\n');
+  return writeFailure({ error: message, executor: bareName(executor), stack });
 }

@@ -41,6 +41,8 @@ export interface HoldersOptions {
   readonly maxRunMs: number;
   /** Called when a session keeps a task that it has, and that was in its mailbox according to the log. */
   readonly retaken: (slot: number) => void;
+  /** Called when the holder of a task is told to stop, before the task is let go. */
+  readonly aborted: (slot: number) => void;
   /** Called when the attachment holds one task less, and may get another one. */
   readonly freed: (consumer: Consumer) => void;
   /** Called when a task was let go. Others in its mailbox may have waited for that. */
@@ -282,6 +284,7 @@ export class Holders {
 
   /** Tells the holder to stop, if it can be reached. */
   abort(slot: number, reason: string): void {
+    if (this.isHeld(slot)) this.options.aborted(slot);
     this.sink(slot)?.abort(this.leaseOf(slot), reason);
   }
 

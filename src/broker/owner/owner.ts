@@ -4,9 +4,10 @@ import { idKey } from '../../core/id-hash.ts';
 import type { Balance } from '../../core/subscription.ts';
 import { Subscriptions } from '../../core/subscription.ts';
 import { isDue, isOverdue, ReadyQueues } from '../../core/ready.ts';
+import { RecentDuplicates } from '../../core/recent-duplicates.ts';
 import type { Epoch } from '../../core/shard-state.ts';
 import { outranks, ShardState } from '../../core/shard-state.ts';
-import { Kind, NONE, State } from '../../core/task-table.ts';
+import { Kind, NONE, sequenceOf, State } from '../../core/task-table.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import type { Log, Reading, Subject } from '../../log/log.ts';
 import type { Metrics } from '../../obs/metrics.ts';
@@ -34,6 +35,7 @@ import { Journal } from './journal.ts';
 import { Lanes } from './lanes.ts';
 import { Mover } from './mover.ts';
 import { Parcels } from './parcels.ts';
+import type { ThrottlingOptions } from './throttling.ts';
 import { Throttling } from './throttling.ts';
 import type { Tick } from './tick.ts';
 import type { TaskTraces } from '../traces.ts';
@@ -66,6 +68,7 @@ export interface OwnerOptions {
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
   readonly throttles: () => Throttles;
+  readonly abortGraceMs?: ThrottlingOptions['abortGraceMs'];
   /** These three are shared by all owners of a broker. */
   readonly tick: Tick;
   readonly trials: Trials;
@@ -120,6 +123,8 @@ export class Owner implements Applied {
   /** The log's key for id hashes. */
   readonly idKey: IdKey;
 
+  /** The duplicates among the tasks that have arrived since this owner began to serve. */
+  duplicates = new RecentDuplicates(Infinity);
   /** Total length of all applied records, in bytes. */
   appliedBytes = 0;
   /** Number of tasks and results that have arrived. */
@@ -181,6 +186,7 @@ export class Owner implements Applied {
         this.throttling.gate(state.tasks.mailbox[slot]!)?.runs(slot);
         this.recorder.record(slot, TaskState.RUNNING);
       },
+      aborted: (slot) => this.throttling.aborted(slot),
       freed: (consumer) => this.dispatcher.markFor(consumer),
       ended: (slot) => {
         this.throttling.ended(slot);
@@ -302,6 +308,7 @@ export class Owner implements Applied {
     this.phase = 'serving';
     this.options.metrics.ownership.of('taken').add();
     this.holders.epoch = this.epoch.counter;
+    this.duplicates = new RecentDuplicates(this.state.sequence + 1);
     this.read(this.state.sequence, () => this.applier.live(this));
     if (!this.serving) return;
     this.decisions.fit(this.state.tasks.capacity);
@@ -416,6 +423,8 @@ export class Owner implements Applied {
 
   duplicate(order: number, tag: number): void {
     this.options.metrics.duplicates.add();
+    // An earlier task is dropped, too, when a changed schedule replaces it.
+    if (sequenceOf(order) === this.state.sequence) this.duplicates.add(order, tag);
     this.journal.record.drop(order, tag, NONE);
     this.journal.touch();
   }

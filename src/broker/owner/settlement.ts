@@ -12,13 +12,14 @@ import type { Owner } from './owner.ts';
  * @throws HubError `precondition` if it is too late.
  */
 export function settle(
-  { holders, endings }: Owner,
+  { holders, endings, throttling }: Owner,
   session: string,
   lease: Lease,
   scan: SettlementScan,
   bytes: Uint8Array,
   now: number,
 ): void {
+  throttling.settled(lease);
   if (scan.verdict === Verdict.completed) {
     const slot = holders.open(lease);
     const isHolder = holders.isHolder(slot, session, lease);
@@ -30,7 +31,8 @@ export function settle(
   if (scan.verdict !== Verdict.failed)
     return endings.giveBack(slot, now, scan.retryAfterMs > 0 ? now + scan.retryAfterMs : 0);
   const error = textOf(bytes, scan.errorStart, scan.errorEnd);
-  const by = { executor: holders.executor(slot), payload: answerIn(bytes, scan) };
+  const stack = textOf(bytes, scan.stackStart, scan.stackEnd);
+  const by = { executor: holders.executor(slot), payload: answerIn(bytes, scan), stack };
   if (scan.retryable) endings.retry(slot, error, scan.retryAfterMs, now, by);
   else endings.giveUp(slot, 'rejected', error, now, by);
 }

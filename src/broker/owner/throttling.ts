@@ -1,7 +1,8 @@
 import type { ShardState } from '../../core/shard-state.ts';
 import type { Pace } from '../../core/throttles.ts';
 import { Starts, Throttles } from '../../core/throttles.ts';
-import type { Clock } from '../../std/clock.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
+import type { LeaseName } from '../../wire/lease.ts';
 import type { Holders } from './holders.ts';
 
 /**
@@ -9,6 +10,8 @@ import type { Holders } from './holders.ts';
  * again each time the number has doubled.
  */
 const MANY = 1000;
+
+const ABORT_GRACE_MS = 10_000;
 
 /** Options of {@link Throttling}. */
 export interface ThrottlingOptions {
@@ -19,17 +22,30 @@ export interface ThrottlingOptions {
   /** Looks whether the mailbox can deliver something. */
   readonly look: (mailbox: number) => void;
   readonly clock: Clock;
+  /** How long an aborted handler counts as running if its worker does not settle it, in milliseconds. Default: 10 s. */
+  readonly abortGraceMs?: number | undefined;
+}
+
+/** An aborted lease whose handler may still be running. */
+interface Stopping {
+  readonly mailbox: string;
+  readonly grace: Timer;
 }
 
 /**
  * Enforces the throttles of a shard's mailboxes. They hold exactly, across the whole cluster, because only one broker
  * delivers the tasks of a mailbox. When another broker takes over the shard, or the throttles change, the starts of the
  * current period are forgotten. Running tasks still count.
+ *
+ * An aborted task counts as running until its worker settles the lease or the grace time is over. Only the owner that
+ * aborted it knows that.
  */
 export class Throttling {
   private readonly options: ThrottlingOptions;
   private throttles = Throttles.none;
   private readonly gates = new Map<string, Gate>();
+  /** By {@link leaseKey}. */
+  private readonly stopping = new Map<string, Stopping>();
   private many = MANY;
 
   constructor(options: ThrottlingOptions) {
@@ -40,11 +56,13 @@ export class Throttling {
   gate(mailbox: number): Gate | undefined {
     const throttles = this.options.throttles();
     if (throttles !== this.throttles) this.change(throttles);
-    if (throttles.empty) return undefined;
-    const name = this.options.state.mailboxes.name(mailbox);
+    return throttles.empty ? undefined : this.gateOf(this.options.state.mailboxes.name(mailbox));
+  }
+
+  private gateOf(name: string): Gate | undefined {
     const gate = this.gates.get(name);
     if (gate !== undefined) return gate;
-    const pace = throttles.of(name);
+    const pace = this.throttles.of(name);
     return pace && this.open(name, pace);
   }
 
@@ -53,6 +71,32 @@ export class Throttling {
     if (this.gates.size === 0) return;
     const { tasks, mailboxes } = this.options.state;
     this.gates.get(mailboxes.name(tasks.mailbox[slot]!))?.ended(slot);
+  }
+
+  /** The holder of a task is told to stop. If running tasks are limited in its mailbox, the lease keeps its slot. */
+  aborted(slot: number): void {
+    const { state, holders, clock, abortGraceMs = ABORT_GRACE_MS } = this.options;
+    const gate = this.gate(state.tasks.mailbox[slot]!);
+    if (!gate?.limitsRunning) return;
+    const key = leaseKey(holders.leaseOf(slot));
+    gate.runs(key);
+    this.stopping.set(key, { mailbox: gate.name, grace: clock.after(abortGraceMs, () => this.release(key)) });
+  }
+
+  /** A worker has settled a lease, which may have been aborted. */
+  settled(lease: LeaseName): void {
+    if (this.stopping.size > 0) this.release(leaseKey(lease));
+  }
+
+  private release(key: string): void {
+    const stopping = this.stopping.get(key);
+    if (!stopping) return;
+    stopping.grace.cancel();
+    this.stopping.delete(key);
+    const gate = this.gates.get(stopping.mailbox);
+    gate?.ended(key);
+    // Not now: the caller may be in the middle of a batch of settlements.
+    this.options.clock.soon(() => gate?.look());
   }
 
   private open(name: string, pace: Pace): Gate {
@@ -76,17 +120,22 @@ export class Throttling {
     for (const slot of state.tasks.slots()) {
       if (holders.isHeld(slot)) this.gate(state.tasks.mailbox[slot]!)?.runs(slot);
     }
+    for (const [key, { mailbox }] of this.stopping) this.gateOf(mailbox)?.runs(key);
   }
+}
+
+function leaseKey({ order, tag, delivery }: LeaseName): string {
+  return `${order}/${tag}/${delivery}`;
 }
 
 /** Limits the tasks of one mailbox. */
 export class Gate {
-  private readonly name: string;
+  readonly name: string;
   private readonly pace: Pace;
   private readonly starts: readonly Starts[];
   private readonly options: ThrottlingOptions;
-  /** Slots of running tasks. */
-  private readonly running = new Set<number>();
+  /** Slots of running tasks, and keys of aborted leases whose handlers may still be running. */
+  private readonly running = new Set<number | string>();
   private waits = false;
 
   constructor(name: string, pace: Pace, options: ThrottlingOptions) {
@@ -96,6 +145,11 @@ export class Gate {
     this.starts = pace.starts.map((starts) => new Starts(starts));
   }
 
+  /** Whether the number of running tasks is limited. */
+  get limitsRunning(): boolean {
+    return this.pace.running < Infinity;
+  }
+
   /** Milliseconds until another task may start; 0: now, `Infinity`: when a running one has ended. */
   wait(): number {
     if (this.running.size >= this.pace.running) return Infinity;
@@ -103,10 +157,10 @@ export class Gate {
     return Math.max(0, ...this.starts.map((starts) => starts.wait(now)));
   }
 
-  /** Whether it has nothing to remember, if no task is running. */
+  /** Whether it has nothing to remember. */
   isIdle(): boolean {
     const now = this.options.clock.elapsed();
-    return this.starts.every((starts) => starts.recent(now) === 0);
+    return this.running.size === 0 && this.starts.every((starts) => starts.recent(now) === 0);
   }
 
   /** Whether another task may start now. If it only takes time, the mailbox is looked at again when that has passed. */
@@ -114,7 +168,10 @@ export class Gate {
     const ms = this.wait();
     if (ms > 0 && ms < Infinity && !this.waits) {
       this.waits = true;
-      this.options.clock.after(ms, () => this.lookAgain());
+      this.options.clock.after(ms, () => {
+        this.waits = false;
+        this.look();
+      });
     }
     return ms === 0;
   }
@@ -125,17 +182,17 @@ export class Gate {
   }
 
   /** Counts a task that runs until {@link ended}. */
-  runs(slot: number): void {
-    if (this.pace.running < Infinity) this.running.add(slot);
+  runs(task: number | string): void {
+    if (this.limitsRunning) this.running.add(task);
   }
 
-  ended(slot: number): void {
-    this.running.delete(slot);
+  ended(task: number | string): void {
+    this.running.delete(task);
   }
 
-  private lookAgain(): void {
+  /** Has the dispatcher check whether the mailbox can deliver something. */
+  look(): void {
     const { state, look } = this.options;
-    this.waits = false;
     const mailbox = state.mailboxes.find(this.name);
     if (mailbox >= 0) look(mailbox);
   }

@@ -2,19 +2,20 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary } from '@bufbuild/protobuf';
 import { lane, laneOf, MAX_SPREAD } from '../../core/placement.ts';
 import { capabilityMailbox, home, livingMailbox } from '../../core/shard.ts';
-import type { ShardState } from '../../core/shard-state.ts';
+import type { Death, ShardState } from '../../core/shard-state.ts';
 import { Outcome } from '../../core/shard-state.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import { Flag, Kind, NONE, State } from '../../core/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/envelope.ts';
-import type { TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { TaskView as ViewMessage, TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { entryBody, entryHash, entryMaxAttempts } from '../../wire/entry.ts';
+import { readFailure } from '../../wire/failure-text.ts';
 import { milliseconds } from '../../wire/milliseconds.ts';
 import { endedState } from '../../wire/task-state.ts';
 import { addresseeOf, factsOf } from '../owner/facts.ts';
@@ -223,6 +224,7 @@ export function resultOf(found: Found): Result | undefined {
   const death = state.deaths.get(found.slot);
   if (death === undefined) return undefined;
   const { id, type, requester, contextId } = factsOf(state, found.slot);
+  const { error, executor } = readFailure(death.error);
   const isLate = death.reason === 'deadline' || death.reason === 'retention';
   return create(ResultSchema, {
     taskId: id,
@@ -231,7 +233,8 @@ export function resultOf(found: Found): Result | undefined {
     requester,
     contextId,
     outcome: isLate ? Outcome.expired : Outcome.failed,
-    error: death.error,
+    error,
+    executor,
     attempts: state.tasks.attempts[found.slot]!,
     finishedAtMs: milliseconds(death.at),
   });
@@ -273,11 +276,20 @@ export function viewSlot(broker: Beside, owner: Owner, slot: number, now: number
     heldSinceMs: milliseconds(owner.holders.since(slot)),
     payloadBytes: body.length,
     shard: owner.shard,
-    ...(death ? { deadReason: death.reason, deadError: death.error, deadAtMs: milliseconds(death.at) } : {}),
+    ...(death ? viewDeath(death) : {}),
     ...(progress ? { progress } : {}),
     ...(tasks.kind[slot] === Kind.schedule ? { repeat: facts.repeat } : {}),
     ...(whole && tasks.kind[slot] !== Kind.result ? { task: fromBinary(TaskSchema, body) } : {}),
   };
+}
+
+function viewDeath({
+  reason,
+  error: text,
+  at,
+}: Death): Pick<ViewMessage, 'deadReason' | 'deadError' | 'deadStack' | 'executor' | 'deadAtMs'> {
+  const { error, executor, stack } = readFailure(text);
+  return { deadReason: reason, deadError: error, deadStack: stack, executor, deadAtMs: milliseconds(at) };
 }
 
 /** The state of a task in a slot. */

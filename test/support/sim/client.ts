@@ -1,3 +1,4 @@
+import { fromBinary } from '@bufbuild/protobuf';
 import type { TaskFields } from '../../../src/wire/task.ts';
 import type { Clock, Timer } from '../../../src/std/clock.ts';
 import { PublishWriter, SettleWriter } from '../../../src/wire/client-batch.ts';
@@ -9,6 +10,7 @@ import type {
   SettleAck,
   Welcome,
 } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { ClientFrameSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { leaseHashOf } from '../../../src/wire/lease.ts';
 import type { SeededRandom } from '../random.ts';
 import type { ClientEnd, SimConnection } from './connection.ts';
@@ -46,6 +48,8 @@ export interface Temper {
   readonly stalls: number;
   /** The most bytes of padding in its answers. Default: 0. */
   readonly answerBytes?: number;
+  /** Whether it asks which of its tasks are duplicates. Default: false. */
+  readonly checksDuplicates?: boolean;
 }
 
 /** The world, as a client sees it. */
@@ -381,7 +385,7 @@ export class SimClient implements ClientEnd {
     this.settles.delete(Number(batch));
   }
 
-  private aborted(lease: string): void {
+  protected aborted(lease: string): void {
     const job = this.held.get(lease);
     if (!job) return;
     this.unchanged = false;
@@ -442,7 +446,7 @@ export class SimClient implements ClientEnd {
     if (!calm && random.chance(0.03)) this.open.push(this.open.at(-1)!);
   }
 
-  private settle(lease: string, verdict: Settling['verdict'], text: string, retryAfterMs: number): void {
+  protected settle(lease: string, verdict: Settling['verdict'], text: string, retryAfterMs: number): void {
     this.held.get(lease)?.timer?.cancel();
     this.held.delete(lease);
     this.unchanged = false;
@@ -511,7 +515,7 @@ export class SimClient implements ClientEnd {
       named &&= fields.id !== '';
       writer.add(fields);
     }
-    const part = writer.take();
+    const part = this.temper.checksDuplicates ? withDuplicateChecks(writer.take()) : writer.take();
     const saying: Saying = { kind: 'publish', batch, nonces };
     this.publishes.set(batch, { part, saying, nonces, named });
     this.say(part, saying);
@@ -581,6 +585,12 @@ export class SimClient implements ClientEnd {
     this.incarnation = 0;
     this.closed();
   }
+}
+
+function withDuplicateChecks(part: Buffer): Buffer {
+  const frame = fromBinary(ClientFrameSchema, part);
+  for (const publish of frame.publish) publish.checkDuplicates = [...publish.tasks.keys()];
+  return encodeFrame(frame);
 }
 
 function attachPart(attachment: number, subscription: Subscription, window: number): [Buffer, Saying] {

@@ -22,6 +22,7 @@ import type { Stored } from '../../../src/cluster/store.ts';
 import type { Atlas } from '../../../src/core/atlas.ts';
 import { Batches } from '../../../src/core/batches.ts';
 import { Outbox } from '../../../src/core/outbox.ts';
+import { RecentDuplicates } from '../../../src/core/recent-duplicates.ts';
 import type { Epoch } from '../../../src/core/shard-state.ts';
 import { outranks, ShardState } from '../../../src/core/shard-state.ts';
 import { NONE } from '../../../src/core/task-table.ts';
@@ -337,6 +338,19 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       ),
     hint: 1,
     plan: only({ repeats: 1 }),
+  },
+  'an owner forgets which tasks it has dropped as duplicates': {
+    plant: () => replace(RecentDuplicates, 'add', () => undefined),
+    hint: 1,
+    plan: { checksDuplicates: true },
+  },
+  'the status of a task is that of its neighbor in the record': {
+    plant: () =>
+      replace(RecentDuplicates, 'statusOf', (_, original, [order, tag]: [number, number]) =>
+        original(order + 1, tag),
+      ),
+    hint: 1,
+    plan: { checksDuplicates: true },
   },
   'who has slept delivers by what it knew before': {
     plant: () => replace(Standing, 'sure', () => true),

@@ -62,6 +62,8 @@ export interface ClusterPlan {
   readonly throttles: Throttles;
   /** How many ids of ended tasks a shard remembers. */
   readonly knownIds: number;
+  /** Whether clients ask which of their tasks are duplicates. */
+  readonly checksDuplicates: boolean;
 }
 
 /** Draws a plan: most clusters have some kinds of faults, a few have all of them or none. */
@@ -94,6 +96,7 @@ export function drawCluster(random: SeededRandom): ClusterPlan {
     compareEvery: random.chance(0.005) ? 1 : 20 + random.below(40),
     throttles: random.chance(0.2) ? drawThrottles(random) : Throttles.none,
     knownIds: random.chance(0.15) ? FEW_IDS >> random.below(5) : MANY_IDS,
+    checksDuplicates: false,
   };
 }
 

@@ -177,7 +177,13 @@ export class ClusterWorld implements Surroundings {
     this.trace(() => JSON.stringify(plan));
     for (let index = 0; index < plan.brokers; index++) this.build();
     for (let index = 0; index < plan.clients; index++) {
-      this.clients.push(new SimClient(`client ${index}`, this.traffic.temper(), this));
+      this.clients.push(
+        new SimClient(
+          `client ${index}`,
+          { ...this.traffic.temper(), checksDuplicates: this.plan.checksDuplicates },
+          this,
+        ),
+      );
     }
   }
 
@@ -334,6 +340,7 @@ export class ClusterWorld implements Surroundings {
           balance: random.chance(0.5) ? 'round-robin' : 'capacity',
         },
         throttles: () => plan.throttles,
+        abortGraceMs: 50,
         retention: {
           taskMs: LONG_MS,
           resultMs: LONG_MS,

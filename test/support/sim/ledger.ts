@@ -79,6 +79,9 @@ export class Story {
   /** When a broker first received it. */
   heardAt = Infinity;
   heardLastAt = -Infinity;
+  /** How often brokers have received it, and how many acks have called it new. */
+  receipts = 0;
+  creations = 0;
   /** For a copy: what it is a copy of. That may be published again later. */
   broadcast: Story | undefined;
   /** Where it was received and is not answered yet: broker, session and batch. */
@@ -263,6 +266,7 @@ export class Ledger implements Observer {
     const story = this.story(nonce);
     story.heardAt = Math.min(story.heardAt, this.now);
     story.heardLastAt = this.now;
+    story.receipts++;
   }
 
   /** A publisher has received the answer for this task. */
@@ -271,6 +275,18 @@ export class Ledger implements Observer {
     if (refusal) {
       if (isDefinite(refusal)) story.refusals++;
     } else this.acknowledged(story);
+  }
+
+  private created(story: Story): void {
+    this.count('created');
+    const mayRecur = story.scattered || this.options.forgets === true || story.heardAt <= this.lostAt;
+    if (++story.creations > 1 && !mayRecur) throw new Broken(`${story.id} was acknowledged as new twice`);
+  }
+
+  private duplicate(story: Story): void {
+    this.count('duplicates');
+    if (story.receipts < 2)
+      throw new Broken(`${story.id} was published once, and acknowledged as a duplicate`);
   }
 
   private acknowledged(story: Story): void {
@@ -469,6 +485,8 @@ export class Ledger implements Observer {
           // The task may still be accepted from another connection.
           else if (story.open.size > 0) story.tries++;
         });
+        for (const index of event.ack.created) this.created(this.story(nonces[index]!));
+        for (const index of event.ack.duplicates) this.duplicate(this.story(nonces[index]!));
       } else {
         const { batch, refused } = event.ack;
         refuseInternal(refused);

@@ -39,6 +39,7 @@ export interface NodeOptions {
     | 'limits'
     | 'delivery'
     | 'throttles'
+    | 'abortGraceMs'
     | 'retention'
     | 'graceMs'
     | 'tickMs'

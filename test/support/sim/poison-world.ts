@@ -1,30 +1,13 @@
 import { findTaskIn, viewTask } from '../../../src/broker/questions/tasks.ts';
-import { Ticket } from '../../../src/broker/ticket.ts';
-import { DURABILITY } from '../../../src/log/log.ts';
-import type { Subject } from '../../../src/log/log.ts';
-import { MemoryLog } from '../../../src/log/memory.ts';
-import { silent } from '../../../src/std/logger.ts';
-import { ByteWriter } from '../../../src/wire/bytes.ts';
-import { Ranges } from '../../../src/wire/client-frame.ts';
 import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskFields } from '../../../src/wire/task.ts';
-import { writeTask } from '../../../src/wire/task.ts';
-import { VirtualClock } from '../clock.ts';
-import { SeededRandom } from '../random.ts';
+import type { SeededRandom } from '../random.ts';
 import { taskFields } from '../tasks.ts';
 import type { Job, Surroundings, Temper } from './client.ts';
 import { SimClient } from './client.ts';
-import { SimConnection } from './connection.ts';
 import { watchDecisions } from './decisions.ts';
-import { Broken, Ledger, NOTHING_BETWEEN } from './ledger.ts';
-import { Process, smallBroker } from './process.ts';
-import type { Tap } from './shadows.ts';
-import { Shadows } from './shadows.ts';
-
-const DAY_MS = 24 * 3_600_000;
-const GRACE_MS = 10_000;
-const BACKOFF = { backoffInitialMs: 1000, backoffMaxMs: 60_000 };
-const MAX_ATTEMPTS = 5;
+import { Broken } from './ledger.ts';
+import { DAY_MS, WorkerWorld } from './worker-world.ts';
 
 /** What a seed decides. */
 interface Plan {
@@ -79,40 +62,13 @@ class Fragile extends SimClient {
 }
 
 /** A broker, and workers that die of some tasks and are started again. All other tasks must be done. */
-export class PoisonWorld implements Surroundings, Tap {
-  readonly clock: VirtualClock;
-  readonly random: SeededRandom;
-  readonly ledger: Ledger;
-  readonly calm = false;
-  readonly immediate = false;
-  readonly plan: Plan;
+export class PoisonWorld extends WorkerWorld<Plan> {
   /** How many workers have died. */
   deaths = 0;
-  private readonly log: MemoryLog;
-  private readonly shadows: Shadows;
   private readonly tasks: TaskFields[] = [];
-  private readonly trace: (line: string) => void;
-  private process!: Process;
 
-  constructor(seed: number, trace: (line: string) => void = () => {}) {
-    this.random = new SeededRandom(seed);
-    const { random } = this;
-    const plan = (this.plan = draw(random));
-    const clock = (this.clock = new VirtualClock({ random: () => random.float() }));
-    this.trace = (line) => trace(`${clock.now() - 1_000_000_000_000} ${line}`);
-    this.trace(JSON.stringify(plan));
-    this.log = new MemoryLog({ clock, shards: plan.shards });
-    this.shadows = new Shadows(plan.shards, 65_536);
-    this.ledger = new Ledger({
-      clock,
-      maxAttempts: MAX_ATTEMPTS,
-      ...BACKOFF,
-      shortRetention: false,
-      durability: DURABILITY.indexOf('memory') + 1,
-      between: NOTHING_BETWEEN,
-      trace: (line) => this.trace(line()),
-    });
-    this.boot();
+  constructor(seed: number, trace?: (line: string) => void) {
+    super(seed, draw, trace);
   }
 
   /** @throws Broken if a promise is broken. */
@@ -139,10 +95,6 @@ export class PoisonWorld implements Surroundings, Tap {
     }
   }
 
-  private isOver(): boolean {
-    return this.process.broker!.owners.every(({ state }) => state.tasks.count === state.deaths.size);
-  }
-
   private stateOf(mailbox: string, id: string): TaskState {
     const broker = this.process.broker!;
     const found = findTaskIn([broker.servedHere(mailbox)], mailbox, id);
@@ -167,87 +119,11 @@ export class PoisonWorld implements Surroundings, Tap {
     });
   }
 
-  dial(client: SimClient): SimConnection | undefined {
-    const { clock, random, ledger, process } = this;
-    const { life } = process;
-    const end = { clock, random, latencyMs: 2, stallMs: 0, observer: ledger, broker: 'sim', life };
-    const connection = new SimConnection(client.name, client, end);
-    return process.accept(connection) ? connection : undefined;
-  }
-
   private assign(id: string, isPoison: boolean): void {
-    const { random, ledger, plan } = this;
+    const { random, plan } = this;
     const to = plan.mailboxes[random.below(plan.mailboxes.length)]!;
     const fields = taskFields({ id, to, type: isPoison ? 'poison' : 'good', payload: id });
     this.tasks.push(fields);
-    ledger.tries(fields, id);
-    ledger.got(id);
-    const writer = new ByteWriter(1024);
-    const ranges = new Ranges();
-    writeTask(writer, fields);
-    ranges.add(0, writer.length);
-    this.process.broker!.ingress.publish(writer.take(), ranges, {
-      origin: '',
-      ticket: new Ticket(1, () => ledger.answered(id, undefined)),
-      assigned: () => {},
-      recipients: () => {},
-    });
+    this.submit(fields);
   }
-
-  // ── The broker ───────────────────────────────────────────────────────────────────────────────
-
-  private crash(): void {
-    this.trace('*** the broker dies');
-    this.process.kill(() => this.random.float() * 20);
-    this.ledger.restarted();
-    this.boot();
-  }
-
-  private boot(): void {
-    const { clock, random, log } = this;
-    const settings = smallBroker(GRACE_MS, 7 * DAY_MS);
-    this.process = new Process({
-      clock,
-      random,
-      logger: silent,
-      tap: this,
-      broker: {
-        ...settings.broker,
-        delivery: { maxAttempts: MAX_ATTEMPTS, ...BACKOFF, maxRunMs: 0, balance: 'round-robin' },
-      },
-      session: settings.session,
-      open: (_, done) => done(undefined, log),
-      ready: () => {},
-      ended: (error) => {
-        throw error ?? new Broken('the broker has ended');
-      },
-    });
-    clock.run(() => this.process.ready);
-  }
-
-  record(shard: number, sequence: number, subject: Subject, bytes: Uint8Array): void {
-    this.shadows.record(shard, sequence, subject, bytes);
-  }
-
-  applied(): void {}
-
-  caughtUp(shard: number): void {
-    this.shadows.check(shard, this.process.broker!.shards.at(shard)!.state);
-  }
-
-  way(): { ms: number; lost: boolean } {
-    return { ms: 0, lost: false };
-  }
-
-  // ── What these clients never do ──────────────────────────────────────────────────────────────
-
-  compose(): never {
-    throw new Broken('workers publish nothing');
-  }
-
-  pick(): undefined {}
-
-  publish(): void {}
-
-  look(): void {}
 }

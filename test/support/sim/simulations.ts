@@ -45,6 +45,21 @@ export const SIMULATIONS = {
     chunk: 50,
     load: () => clusters({ plan: { faultMs: 300, weights: LOSSES } }),
   },
+  duplicates: {
+    who: 'clusters with faults, whose acks say which tasks are duplicates,',
+    usual: 50,
+    chunk: 50,
+    load: () => clusters({ plan: { checksDuplicates: true } }),
+  },
+  throttles: {
+    who: 'a broker with a throttle, whose workers are slow to stop after an abort,',
+    usual: 100,
+    chunk: 100,
+    load: async () => {
+      const { ThrottleWorld } = await import('./throttle-world.ts');
+      return (seed, trace) => new ThrottleWorld(seed, trace).run();
+    },
+  },
   poison: {
     who: 'a broker whose workers die of some tasks, and do all others,',
     usual: 100,

@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { Atlas } from '../../../src/core/atlas.ts';
+import { DuplicateStatus } from '../../../src/core/recent-duplicates.ts';
 import { Kind } from '../../../src/core/task-table.ts';
 import { Ingress } from '../../../src/broker/ingress.ts';
 import { Ticket } from '../../../src/broker/ticket.ts';
@@ -31,6 +32,10 @@ class Door {
   /** Whether somebody else is asked what is known, who has yet to answer. */
   asks = false;
   readonly asked: Done<readonly boolean[]>[] = [];
+  /** The duplicate checks that were sent to owners. */
+  readonly checks: { indexes: readonly number[]; answer: (statuses: DuplicateStatus[]) => void }[] = [];
+  /** The indexes in `check_duplicates` of the next batches. */
+  checked: number[] = [];
   closed: HubError | undefined;
   level = 2;
   recipients = [0, 0];
@@ -45,6 +50,7 @@ class Door {
     taskBytes: 10_000,
     batchTasks: 3,
     level: () => this.level,
+    checkDuplicates: (_shard, { indexes }, answer) => this.checks.push({ indexes, answer }),
     fullness: {
       crammed: () => undefined,
       full: (_shard, mailbox) => (mailbox === (this.fullMailbox ?? mailbox) ? this.full : undefined),
@@ -72,7 +78,10 @@ class Door {
 
   /** The same, but the turn of the event loop does not end. */
   receive(...tasks: readonly Partial<TaskFields>[]) {
-    const known: { refused?: string[]; ids: string[]; reached: number[] } = { ids: [], reached: [] };
+    const known: { refused?: string[]; ids: string[]; reached: number[]; duplicates?: boolean[] } = {
+      ids: [],
+      reached: [],
+    };
     const { bytes, ranges } = batchOf(...tasks.map(taskBytes));
     const ticket = new Ticket(tasks.length, ({ refused }) => {
       known.refused = refused.map(
@@ -84,6 +93,10 @@ class Door {
       ticket,
       assigned: (index, id) => (known.ids[index] = id),
       recipients: (index, count) => (known.reached[index] = count),
+      duplicates: {
+        isChecked: (index) => this.checked.includes(index),
+        report: (index, isDuplicate) => ((known.duplicates ??= [])[index] = isDuplicate),
+      },
     });
     return known;
   }
@@ -427,4 +440,43 @@ test('what comes from another cluster is refused if it is larger than anything t
   bring(10_000 + 10_000);
   bring(10_000 + 100_000);
   expect(refused).toEqual(['limits.taskBytes']);
+});
+
+describe('duplicate checks', () => {
+  test('only the batch with checked tasks waits for the owner, and gets the status of each', () => {
+    const door = new Door();
+    const unchecked = door.receive({ id: 'generated' });
+    door.checked = [0, 1, 2];
+    const checked = door.publish({ id: 'a' }, { id: 'b' }, { id: 'c' });
+    door.log.store();
+    expect([unchecked.refused, checked.refused]).toEqual([[], undefined]);
+    expect(door.checks.map(({ indexes }) => indexes)).toEqual([[1, 2, 3]]);
+    door.checks[0]!.answer([DuplicateStatus.duplicate, DuplicateStatus.unknown, DuplicateStatus.created]);
+    expect(checked).toMatchObject({ refused: [], duplicates: [true, undefined, false] });
+  });
+
+  test('no owner is asked about a record without checked tasks', () => {
+    const door = new Door();
+    door.publish({ id: 'a' });
+    door.log.store();
+    expect(door.checks).toEqual([]);
+  });
+
+  test('the status is unknown after a repeated append, which may have stored the record twice', () => {
+    const door = new Door();
+    door.checked = [0];
+    const known = door.publish({ id: 'a' });
+    door.log.refuse('unavailable');
+    door.clock.advance(5000);
+    door.log.store();
+    expect([known.refused, known.duplicates, door.checks]).toEqual([[], undefined, []]);
+  });
+
+  test('a known task for a full mailbox is acknowledged as a duplicate', () => {
+    const door = new Door();
+    door.checked = [0];
+    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
+    door.known = true;
+    expect(door.publish({ id: 'a' })).toMatchObject({ refused: [], duplicates: [true] });
+  });
 });

@@ -44,7 +44,14 @@ const verdict: fc.Arbitrary<Settlement['verdict']> = fc.oneof(
     .record({ payload: bytes, contentType: text, headers })
     .map((fields) => ({ case: 'completed' as const, value: create(CompletedSchema, fields) })),
   fc
-    .record({ error: text, retryable: fc.boolean(), retryAfterMs: uint32, payload: bytes, contentType: text })
+    .record({
+      error: text,
+      retryable: fc.boolean(),
+      retryAfterMs: uint32,
+      payload: bytes,
+      contentType: text,
+      stack: text,
+    })
     .map((fields) => ({ case: 'failed' as const, value: create(FailedSchema, fields) })),
   uint32.map((afterMs) => ({ case: 'released' as const, value: create(ReleasedSchema, { afterMs }) })),
 );
@@ -66,7 +73,12 @@ const frame: fc.Arbitrary<ClientFrame> = fc
       ),
       detach: few(fc.record({ attachment: uint32 })),
       publish: few(
-        fc.record({ batch: number, tasks: few(task), durability: fc.integer({ min: 0, max: 4 }) }),
+        fc.record({
+          batch: number,
+          tasks: few(task),
+          durability: fc.integer({ min: 0, max: 4 }),
+          checkDuplicates: fc.uniqueArray(fc.nat(100_000), { maxLength: 3 }),
+        }),
       ),
       settle: few(fc.record({ batch: number, settlements: few(settlement) })),
       extend: few(fc.record({ lease, runMs: uint32 })),
@@ -102,10 +114,21 @@ class Collector implements ClientFrameVisitor {
   detach(message: ClientFrame['detach'][number]): void {
     this.frame.detach.push(message);
   }
-  publish(batch: number, durability: number, source: Uint8Array, tasks: Ranges): void {
+  publish(
+    batch: number,
+    durability: number,
+    source: Uint8Array,
+    tasks: Ranges,
+    checked?: ReadonlySet<number>,
+  ): void {
     const items = ranges(source, tasks).map((item) => fromBinary(TaskSchema, item));
     this.frame.publish.push(
-      create(PublishSchema, { batch: BigInt(batch), durability: durability as 0, tasks: items }),
+      create(PublishSchema, {
+        batch: BigInt(batch),
+        durability: durability as 0,
+        tasks: items,
+        checkDuplicates: [...(checked ?? [])],
+      }),
     );
   }
   settle(batch: number, source: Uint8Array, settlements: Ranges): void {
@@ -307,5 +330,25 @@ describe('a frame of a client', () => {
         expect(varintSize(value)).toBe(value === 0 ? 1 : message.length - 1);
       }),
     );
+  });
+});
+
+describe('check_duplicates', () => {
+  const read = (...field: number[]): number[] => {
+    const collector = new Collector();
+    new ClientFrameReader().read(Buffer.of(0x22, field.length, ...field), collector);
+    return collector.frame.publish[0]!.checkDuplicates;
+  };
+
+  test('is read in the unpacked encoding, too', () => {
+    expect(read(0x20, 3, 0x20, 0x81, 0x01)).toEqual([3, 129]);
+  });
+
+  test.each([
+    ['an index that no batch has', [0x22, 4, 0xff, 0xff, 0xff, 0x7f], 'has the index'],
+    ['a number that reaches into the next field', [0x22, 1, 0x81, 0x08, 1], 'ends in the middle of a number'],
+    ['the wrong wire type', [0x25, 0, 0, 0, 0], 'wrong wire type'],
+  ])('is refused with %s', (_, field, message) => {
+    expect(() => read(...field)).toThrow(message);
   });
 });

@@ -45,6 +45,7 @@ TaskResult.task_id TaskResult.error_message TaskResult.executor_agent_id TaskPro
 TaskProgress.progress_message TaskProgress.executor_agent_id PublishResponse.error
 SubscribeToTasksRequest.task_types SubscribeToTaskResultsRequest.task_ids TaskEvent.id TaskEvent.type
 WatchTasksRequest.types WatchTasksRequest.after WatchTasksResponse.next
+Failed.stack TaskView.dead_stack ImportedTask.dead_executor ImportedTask.dead_stack
 `;
 
 describe('what a message says', () => {

@@ -19,6 +19,7 @@ import { Subscriptions } from '../../../../src/core/subscription.ts';
 import { Flag, State } from '../../../../src/core/task-table.ts';
 import { Metrics } from '../../../../src/obs/metrics.ts';
 import { entryBody, entryHash } from '../../../../src/wire/entry.ts';
+import { readFailure } from '../../../../src/wire/failure-text.ts';
 import { ResultSchema, type Result } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { Posting } from '../../../../src/wire/owner-record.ts';
 import type { TaskFields } from '../../../../src/wire/task.ts';
@@ -62,6 +63,7 @@ class Desk {
     trials: new Trials(1000),
     maxRunMs: 0,
     retaken: () => {},
+    aborted: () => {},
     freed: () => {},
     ended: () => {},
   });
@@ -332,7 +334,7 @@ describe('a delivery that failed', () => {
       const slot = desk.task();
       desk.endings.giveUp(slot, 'rejected', 'it broke', NOW, by);
       for (const record of desk.written()) desk.replay(record);
-      return desk.state.deaths.get(slot)?.error;
+      return readFailure(desk.state.deaths.get(slot)!.error).error;
     };
     expect(deadLetter(Buffer.from('on page 7'))).toBe('it broke\non page 7');
     expect(deadLetter(Buffer.from('{"page":7}'), 'application/json')).toBe('it broke\n{"page":7}');
