@@ -180,7 +180,8 @@ function settlementOf(source: Uint8Array, scan: SettlementScan): Settlement {
   if (scan.verdict === Verdict.failed) {
     const error = textOf(source, scan.errorStart, scan.errorEnd);
     const { retryable, retryAfterMs } = scan;
-    const value = create(FailedSchema, { error, retryable, retryAfterMs, payload, contentType });
+    const stack = textOf(source, scan.stackStart, scan.stackEnd);
+    const value = create(FailedSchema, { error, retryable, retryAfterMs, payload, contentType, stack });
     return create(SettlementSchema, { ...named, verdict: { case: 'failed', value } });
   }
   const entries = ranges(source, scan.headers).map((entry) => {
