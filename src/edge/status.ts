@@ -1,7 +1,9 @@
 import type { Broker } from '../broker/broker.ts';
+import type { Owner } from '../broker/owner/owner.ts';
 import type { Vitals } from '../cluster/cluster.ts';
 import type { LoadFigures } from '../core/load.ts';
 import { loadScore } from '../core/load.ts';
+import { bareName, DEFAULT_NAMESPACE, namespaceOf } from '../core/namespace.ts';
 import { Rate } from '../obs/instruments.ts';
 import type { ProcessProbe } from '../obs/process.ts';
 import type { Clock } from '../std/clock.ts';
@@ -12,6 +14,7 @@ import type { Census } from './census.ts';
 import { census, oldestHeld } from './census.ts';
 import type { Health } from './health.ts';
 import type { DrainStatus } from './http.ts';
+import { MailboxTraffic } from './mailbox-traffic.ts';
 
 /** The description that a broker gives of itself. The pool is missing because the list of members has it. */
 export type BrokerFacts = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;
@@ -42,6 +45,7 @@ export interface StatusOptions {
 export class BrokerStatus {
   private readonly options: StatusOptions;
   private readonly shardRates = new Map<number, Rate>();
+  private readonly traffic = new WeakMap<Owner, MailboxTraffic>();
 
   constructor(options: StatusOptions) {
     this.options = options;
@@ -97,18 +101,36 @@ export class BrokerStatus {
       draining: broker.phase === 'draining',
       loadScore: this.score(figures),
       ...(natsUser === undefined ? {} : { natsUser }),
-      shards: broker.owners.map(({ shard, state }) => ({
-        shard,
-        queued: state.tasks.count,
-        outbox: state.outbox.size,
-        bytes: state.bytes,
-        tasksPerSecond: this.shardRate(shard),
-      })),
+      shards: broker.owners.map((owner) => this.shardCapacity(owner)),
     };
+  }
+
+  private shardCapacity(owner: Owner): Capacity['shards'][number] {
+    const { shard, state } = owner;
+    const figures = {
+      shard,
+      queued: state.tasks.count,
+      outbox: state.outbox.size,
+      bytes: state.bytes,
+      tasksPerSecond: this.shardRate(shard),
+    };
+    const busiest = this.sampleTraffic(owner).busiest();
+    if (busiest === undefined) return figures;
+    const [name, namespace] = [bareName(busiest), namespaceOf(busiest)];
+    return { ...figures, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };
+  }
+
+  private sampleTraffic(owner: Owner): MailboxTraffic {
+    const traffic = this.traffic.get(owner) ?? new MailboxTraffic();
+    this.traffic.set(owner, traffic);
+    traffic.sample(owner, this.options.clock.elapsed());
+    return traffic;
   }
 
   /** The load of this broker, for the other brokers. */
   load(): Pick<Vitals, 'loadScore' | 'agents' | 'sessions' | 'tasksPerSecond' | 'draining'> {
+    // The load is read for every heartbeat, which gives many samples between two capacity reports.
+    for (const owner of this.options.broker.owners) this.sampleTraffic(owner);
     const figures = this.figures();
     return {
       ...(this.options.broker.phase === 'draining' ? { draining: true } : {}),

@@ -17,6 +17,12 @@ const shard = {
     .describe('Results, and tasks that live elsewhere now, on their way from it to other shards.'),
   bytes: count.describe('Bytes of these tasks.'),
   tasksPerSecond: amount.describe('Tasks accepted for it per second, averaged over about 10 s.'),
+  busiestMailbox: z
+    .object({ name: z.string(), namespace: z.string().optional() })
+    .optional()
+    .describe(
+      'The mailbox that gets the most of these tasks, if it gets over a quarter; a sampled estimate.',
+    ),
 };
 
 const broker = {
