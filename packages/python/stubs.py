@@ -1,6 +1,7 @@
-"""Adds what is not in this folder whenever the package is built: the modules in agenthub/v1, and the license."""
+"""Generates the modules in agenthub/v1 whenever the package is built."""
 
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from grpc_tools import protoc
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
@@ -11,9 +12,13 @@ class Stubs(BuildHookInterface):
         package = Path(self.root)
         proto = package.parent.parent / "proto"
         files = sorted(str(file) for file in proto.glob("agenthub/v1/*.proto"))
-        outputs = [f"--{kind}_out={package}" for kind in ("python", "pyi", "grpc_python")]
-        if protoc.main(["protoc", f"--proto_path={proto}", *outputs, *files]) != 0:
-            raise RuntimeError(f"{proto} can't be compiled")
-        (package / "agenthub/v1/__init__.py").touch()
-        if version == "standard":
-            build_data["force_include"][str(package.parent.parent / "LICENSE")] = "agenthub/LICENSE"
+        target = package / "agenthub/v1"
+        target.mkdir(exist_ok=True)
+        # Each file is replaced atomically, because an editable installation may be importing it.
+        with TemporaryDirectory(dir=package) as staging:
+            outputs = [f"--{kind}_out={staging}" for kind in ("python", "pyi", "grpc_python")]
+            if protoc.main(["protoc", f"--proto_path={proto}", *outputs, *files]) != 0:
+                raise RuntimeError(f"{proto} can't be compiled")
+            for stub in Path(staging, "agenthub/v1").iterdir():
+                stub.replace(target / stub.name)
+        (target / "__init__.py").touch()

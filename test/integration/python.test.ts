@@ -57,7 +57,7 @@ const { start } = brokers();
     await promisify(execFile)(python!.path, build);
     const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
     const [wheel = ''] = readdirSync(folder);
-    expect(wheel).toBe(`agenthub_client-${version}-py3-none-any.whl`);
+    expect(wheel).toBe(`agenthub_broker_client-${version}-py3-none-any.whl`);
 
     const address = `localhost:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'reader' });
