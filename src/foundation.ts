@@ -13,11 +13,11 @@ import type { Log } from './log/log.ts';
 import { MemoryLog } from './log/memory.ts';
 import { NatsCredentials } from './nats/credentials.ts';
 import { NatsFigures } from './nats/figures.ts';
-import type { OtlpSpans } from './obs/otlp.ts';
 import { sleep } from './std/clock.ts';
 import { toHubError } from './std/errors.ts';
 import type { Logger } from './std/logger.ts';
 import { packageVersion, stopwatch, systemClock as clock, systemRandom as random } from './std/system.ts';
+import { openSpans } from './tracing.ts';
 
 /** How long to wait at the start for problems that may pass, by error code and field, in milliseconds. */
 const PATIENCE_MS: Readonly<Record<string, number>> = {
@@ -131,23 +131,4 @@ async function openLog(
     segmentBytes: data.segmentBytes,
     ...(data.maxBytes > 0 ? { maxBytes: data.maxBytes } : {}),
   });
-}
-
-/** Creates the span exporter if tracing is configured; otherwise OpenTelemetry is not loaded. */
-async function openSpans(
-  { tracing, service }: Config,
-  id: string,
-  version: string,
-  logger: Logger,
-): Promise<OtlpSpans | undefined> {
-  const { endpoint, ratio } = tracing;
-  if (endpoint === undefined) return undefined;
-  const { OtlpSpans } = await import('./obs/otlp.ts');
-  const resource = {
-    'service.name': 'agenthub',
-    'service.instance.id': id,
-    'service.version': version,
-    'deployment.environment.name': service.environment,
-  };
-  return new OtlpSpans({ endpoint, ratio, resource, clock, random, logger });
 }

@@ -511,12 +511,11 @@ export function configSchema(memoryBytes: number, cores = 1) {
       tracing: section('Traces of tasks, for OpenTelemetry.', {
         endpoint: optional(
           text,
-          'OTLP collector over HTTP: `host:port` or a URL; the default path is `/v1/traces`. Port 4317, which is for gRPC, is taken as 4318. Without it nothing is traced.',
+          'OTLP collector over HTTP: `host:port` or a URL; the default path is `/v1/traces`. Port 4317, which is for gRPC, is taken as 4318. Without it nothing is traced, unless `OTEL_TRACES_EXPORTER` is `otlp`.',
         ),
-        ratio: key(
+        ratio: optional(
           share,
-          '1',
-          'Share of traces to keep, of those that begin at this broker. For others the decision of the client counts.',
+          'Share of traces to keep, of those that begin at this broker. For others the decision of the client counts. Default: as `OTEL_TRACES_SAMPLER` says, or else 1.',
         ),
       }),
       client: section('How the command line and the SDK reach a broker.', {

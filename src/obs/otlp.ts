@@ -8,28 +8,27 @@ import {
   TraceFlags,
 } from '@opentelemetry/api';
 import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-proto';
-import { resourceFromAttributes } from '@opentelemetry/resources';
-import type { ReadableSpan, SpanExporter } from '@opentelemetry/sdk-trace-base';
+import { detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
+import type { ReadableSpan, Sampler, SpanExporter } from '@opentelemetry/sdk-trace-base';
 import {
+  AlwaysOffSampler,
   AlwaysOnSampler,
   BasicTracerProvider,
   BatchSpanProcessor,
   ParentBasedSampler,
+  TraceIdRatioBasedSampler,
 } from '@opentelemetry/sdk-trace-base';
 import { withoutLogin } from '../std/address.ts';
 import { HubError } from '../std/errors.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
 import type { TraceContext } from '../wire/trace-context.ts';
+import type { Sampling, TracingSettings } from './otel-environment.ts';
 import type { Span, Spans, SpanStart } from './spans.ts';
 
 /** Where spans are sent, and which. */
-export interface OtlpOptions {
-  /** Host and port, or a URL; without a path `/v1/traces` is meant. */
-  readonly endpoint: string;
-  /** Share of traces that begin here and are kept. For others, the decision of the client counts. */
-  readonly ratio: number;
-  /** Attributes that describe the broker. */
+export interface OtlpOptions extends TracingSettings {
+  /** Attributes that describe the broker. `OTEL_RESOURCE_ATTRIBUTES` and `OTEL_SERVICE_NAME` override them. */
   readonly resource: Readonly<Record<string, string>>;
   readonly clock: Clock;
   readonly random: Random;
@@ -51,13 +50,13 @@ const KINDS = { internal: SpanKind.INTERNAL, server: SpanKind.SERVER, producer: 
 export class OtlpSpans implements Spans {
   private readonly provider: BasicTracerProvider;
   private readonly tracer: Tracer;
-  private readonly ratio: number;
+  private readonly sampling: Sampling;
   private readonly random: Random;
   private readonly clock: Clock;
 
-  constructor({ endpoint, ratio, resource, clock, random, logger }: OtlpOptions) {
+  constructor({ endpoint, ratio, parentBased, resource, clock, random, logger }: OtlpOptions) {
     this.clock = clock;
-    this.ratio = ratio;
+    this.sampling = { ratio, parentBased };
     this.random = random;
     const url = urlOf(endpoint);
     if (url.port === GRPC_PORT) {
@@ -74,8 +73,8 @@ export class OtlpSpans implements Spans {
       logger,
     );
     this.provider = new BasicTracerProvider({
-      resource: resourceFromAttributes(resource),
-      sampler: new ParentBasedSampler({ root: new AlwaysOnSampler() }),
+      resource: resourceFromAttributes({ ...resource, ...attributesFromEnv() }),
+      sampler: samplerOf(this.sampling),
       spanProcessors: [
         new BatchSpanProcessor(exporter, { maxQueueSize: QUEUED, scheduledDelayMillis: EXPORT_MS }),
       ],
@@ -84,7 +83,8 @@ export class OtlpSpans implements Spans {
   }
 
   keeps(): boolean {
-    return this.random.float() < this.ratio;
+    const { ratio, parentBased } = this.sampling;
+    return parentBased ? this.random.float() < ratio : ratio > 0;
   }
 
   start({ name, kind, parent, startMs, attributes }: SpanStart): Span {
@@ -148,6 +148,22 @@ class Complaining implements SpanExporter {
     this.saidAt = now;
     this.logger.warn({ endpoint: this.url, error: message, spans }, 'spans could not be sent, and are lost');
   }
+}
+
+/** What `OTEL_RESOURCE_ATTRIBUTES` and `OTEL_SERVICE_NAME` say. The library leaves white space around the latter. */
+function attributesFromEnv(): Readonly<Record<string, string>> {
+  const { attributes } = detectResources({ detectors: [envDetector] });
+  return Object.fromEntries(Object.entries(attributes).map(([key, value]) => [key, String(value).trim()]));
+}
+
+/**
+ * With a parent-based sampler, `keeps` has applied the ratio before a root span starts, which saves creating the spans
+ * that are dropped. The other samplers need the trace id, so that all spans of a trace get the same decision.
+ */
+function samplerOf({ ratio, parentBased }: Sampling): Sampler {
+  const allOrNone = ratio > 0 ? new AlwaysOnSampler() : new AlwaysOffSampler();
+  if (parentBased) return new ParentBasedSampler({ root: allOrNone });
+  return ratio > 0 && ratio < 1 ? new TraceIdRatioBasedSampler(ratio) : allOrNone;
 }
 
 function urlOf(endpoint: string): URL {

@@ -7,7 +7,7 @@ export type SpanKind = 'internal' | 'server' | 'producer';
 export interface SpanStart {
   readonly name: string;
   readonly kind: SpanKind;
-  /** The parent span. Without one, a new trace begins, which is kept. */
+  /** The parent span. Without one, a new trace begins; ask {@link Spans.keeps} first. */
   readonly parent: TraceContext | undefined;
   /** Unix milliseconds. */
   readonly startMs: number;
@@ -24,7 +24,7 @@ export interface Span {
 
 /** Where spans go. */
 export interface Spans {
-  /** Decides at random whether to keep a trace that begins here. */
+  /** Whether to start a span for a trace that begins here. The sampler may still drop that span. */
   keeps(): boolean;
   start(span: SpanStart): Span;
 }

@@ -10,6 +10,8 @@ import { until } from './inbox.ts';
 export interface SentSpan {
   /** The sender's `service.instance.id`, or its `service.name` if there is none. */
   readonly from: string;
+  /** The attributes of the sender. */
+  readonly resource: Readonly<Record<string, string | number>>;
   readonly name: string;
   /** `opentelemetry.proto.trace.v1.Span.SpanKind`. */
   readonly kind: number;
@@ -78,18 +80,18 @@ function spansOf(request: Buffer): SentSpan[] {
   return parts(request, 1).flatMap((resourceSpans) => {
     const [resource = Buffer.alloc(0)] = parts(resourceSpans, 1);
     const about = attributesOf(parts(resource, 1));
-    const from = String(about['service.instance.id'] ?? about['service.name']);
     const scopes = parts(resourceSpans, 2);
-    return scopes.flatMap((scope) => parts(scope, 2)).map((span) => spanOf(span, from));
+    return scopes.flatMap((scope) => parts(scope, 2)).map((span) => spanOf(span, about));
   });
 }
 
-function spanOf(span: Buffer, from: string): SentSpan {
+function spanOf(span: Buffer, resource: SentSpan['resource']): SentSpan {
   const text = (field: number): string => parts(span, field)[0]?.toString() ?? '';
   const id = (message: Buffer, field: number): string => parts(message, field)[0]?.toString('hex') ?? '';
   const [status = Buffer.alloc(0)] = parts(span, 15);
   return {
-    from,
+    from: String(resource['service.instance.id'] ?? resource['service.name']),
+    resource,
     name: text(5),
     kind: number(span, 6),
     traceId: id(span, 1),

@@ -14,7 +14,13 @@ test.each([
 ])('the collector at %s gets traces over HTTP, at the port for that', async (endpoint, instead) => {
   const said: object[] = [];
   const logger = { ...silent, info: (fields: object) => said.push(fields) };
-  const options = { ratio: 1, resource: {}, clock: new VirtualClock(), random: new SeededRandom(1) };
+  const options = {
+    ratio: 1,
+    parentBased: true,
+    resource: {},
+    clock: new VirtualClock(),
+    random: new SeededRandom(1),
+  };
   const spans = new OtlpSpans({ ...options, endpoint, logger });
   await spans.close();
   expect(said).toEqual(instead === undefined ? [] : [{ endpoint, instead }]);
@@ -30,6 +36,7 @@ test('spans that are lost are warned of once a minute, also after the clock was 
   const spans = new OtlpSpans({
     endpoint: `127.0.0.1:${(collector.address() as AddressInfo).port}`,
     ratio: 1,
+    parentBased: true,
     resource: {},
     clock: Object.assign(new VirtualClock(), { now: () => now }),
     random: new SeededRandom(1),
@@ -53,6 +60,7 @@ test('a broker that stops does not wait for a collector that is silent', async (
   const spans = new OtlpSpans({
     endpoint: `127.0.0.1:${(collector.address() as AddressInfo).port}`,
     ratio: 1,
+    parentBased: true,
     resource: {},
     clock,
     random: new SeededRandom(1),
