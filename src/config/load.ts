@@ -209,6 +209,8 @@ function fromFile(keys: readonly ConfigKey[], path: string): Map<string, Setting
   const known = new Map(keys.map(({ key, kind }) => [key, kind]));
   const settings = new Map<string, Setting>();
   const walk = (prefix: string, node: unknown, written: unknown): void => {
+    // YAML reads `{ port:6000 }` as a key without a value.
+    if (prefix.includes(':')) throw malformed(prefix.replace(/:.*/s, ''), source, 'has no value');
     if (node === null || node === undefined) return;
     const kind = known.get(prefix);
     if (kind !== undefined) {
@@ -220,6 +222,8 @@ function fromFile(keys: readonly ConfigKey[], path: string): Map<string, Setting
         walk(prefix === '' ? name : `${prefix}.${name}`, inner, member(written, name));
     } else if (prefix === '') {
       throw new HubError('invalid', `${source} must hold keys and values, as in: grpc: { port: 50051 }`);
+    } else if (keys.some(({ key }) => key.startsWith(`${prefix}.`))) {
+      throw malformed(prefix, source, 'must hold keys and values');
     } else {
       throw unknown('key', prefix, closest(prefix, known.keys()), ` in ${source}`);
     }
@@ -227,6 +231,11 @@ function fromFile(keys: readonly ConfigKey[], path: string): Map<string, Setting
   const content = readText(path, `the configuration ${source}`);
   walk('', documentIn(content, source), writtenIn(content));
   return settings;
+}
+
+function malformed(key: string, source: string, problem: string): HubError {
+  const message = `${key} in ${source} ${problem}; write "key: value", with an ordinary space after the colon`;
+  return new HubError('invalid', message, { field: key });
 }
 
 function unknown(what: string, name: string, near: string | undefined, where = ''): HubError {

@@ -1,6 +1,7 @@
 import { createServer } from 'node:http';
 import type { IncomingMessage, OutgoingHttpHeaders, Server, ServerResponse } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
+import { logLevel } from '../config/kinds.ts';
 import type { PlacementRules } from '../core/placement.ts';
 import { TLSSocket } from 'node:tls';
 import type { Clock } from '../std/clock.ts';
@@ -350,7 +351,7 @@ function readLevel(body: string): LogLevel {
   } catch {
     // Treated like a body without a level.
   }
-  const known = LOG_LEVELS.find((each) => each === level);
+  const known = logLevel.parse(level);
   if (known !== undefined) return known;
   throw new HubError('invalid', `say {"level": "…"}, with one of ${LOG_LEVELS.join(', ')}`, {
     field: 'level',

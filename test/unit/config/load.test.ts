@@ -297,7 +297,9 @@ describe('a refusal', () => {
   test.each([
     ['grpc:\n  prot: 1', 'grpc.prot', 'did you mean grpc.port?'],
     ['shard: 3', 'shard', 'did you mean shards?'],
-    ['http: 8080', 'http', ''],
+    ['http: 8080', 'http', 'must hold keys and values'],
+    ['grpc:\n  port:\u00a06000', 'grpc', 'ordinary space after the colon'],
+    ['grpc: { port:6000 }', 'grpc.port', 'ordinary space after the colon'],
     ['- a\n- b', '', 'keys and values'],
     ['grpc: {port: [}', '', 'neither YAML nor JSON'],
     ['shards: 1\nshards: 2', '', 'unique'],
