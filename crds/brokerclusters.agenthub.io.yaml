@@ -343,7 +343,7 @@ spec:
                         - memory
                     sync:
                       default: interval
-                      description: "When NATS flushes to the device: every second, or before each acknowledgement, which survives a power failure of all servers at once and costs throughput. With `nats.external`, set it to what those servers do."
+                      description: "When NATS flushes to the device: every second, or before each acknowledgement, which costs throughput. Only `always` survives a power failure; see `status.survives`. With `nats.external`, set it to what those servers do."
                       type: string
                       enum:
                         - interval
@@ -1166,6 +1166,17 @@ spec:
                           required:
                             - secretName
                           description: "Authorities that sign the certificate of jwksUrl. Default: the public ones."
+                        requiredClaims:
+                          description: "Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`. Needs brokers newer than 0.1.0."
+                          type: object
+                          additionalProperties:
+                            minItems: 1
+                            maxItems: 64
+                            type: array
+                            items:
+                              type: string
+                              minLength: 1
+                              maxLength: 512
                         nameClaim:
                           default: sub
                           description: Claim with the name of the agent.
@@ -1174,7 +1185,7 @@ spec:
                           maxLength: 253
                         groupsClaim:
                           default: groups
-                          description: Claim with its groups.
+                          description: "Claim with its groups. Claims may be nested: `realm_access.roles`."
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -1376,7 +1387,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                 config:
                   default: {}
-                  description: Further configuration of the brokers, as in docs/configuration.md. What the operator sets (addresses, log, NATS, tokens, certificates) can't be changed here.
+                  description: Further configuration of the brokers, as in docs/configuration.md. What the operator sets (addresses, log, NATS, tokens, certificates) can't be changed here. The operator validates it before it replaces any broker.
                   type: object
                   properties:
                     service:
@@ -1488,6 +1499,7 @@ spec:
                     - Creating
                     - Ready
                     - Scaling
+                    - Rebalancing
                     - Updating
                     - Paused
                     - Degraded
@@ -1532,6 +1544,33 @@ spec:
                 natsReady:
                   description: Ready and desired NATS servers.
                   type: string
+                survives:
+                  description: "Failures that lose no acknowledged task, according to `spec.durability`. BrokerLoss: any number of brokers. NatsRestart: a crash of all NATS processes. NatsVolumeLoss: one NATS server with its data. PowerFailure: any number of machines."
+                  type: array
+                  items:
+                    type: string
+                    enum:
+                      - BrokerLoss
+                      - NatsRestart
+                      - NatsVolumeLoss
+                      - PowerFailure
+                    description: One kind of failure.
+                readyPods:
+                  description: Brokers and NATS servers that are ready, and are not being drained or replaced.
+                  type: array
+                  items:
+                    type: string
+                    description: Name of a pod.
+                lostPods:
+                  description: Pods that were ready, have failed or were evicted, and are not ready again yet.
+                  type: array
+                  items:
+                    type: string
+                    description: Name of a pod.
+                updateStartTime:
+                  type: string
+                  format: date-time
+                  description: Start of the update that is in progress.
                 placement:
                   description: The placement rules that the brokers go by, of a cluster with several pools.
                   type: object
@@ -1825,7 +1864,16 @@ spec:
           type: string
           jsonPath: .status.phase
           description: Summary in one word
+        - name: NATS
+          type: string
+          jsonPath: .status.natsReady
+          description: Ready and desired managed NATS servers
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
           description: Age
+        - name: Survives
+          type: string
+          jsonPath: .status.survives
+          description: Failures that lose no acknowledged task
+          priority: 1

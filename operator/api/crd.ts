@@ -58,7 +58,13 @@ export function brokerClusterCrd(): object {
             column('Tasks/s', 'integer', '.status.tasksPerSecond', 'Tasks accepted per second'),
             column('Load', 'string', '.status.load', 'Load of the busiest broker'),
             column('Phase', 'string', '.status.phase', 'Summary in one word'),
+            column('NATS', 'string', '.status.natsReady', 'Ready and desired managed NATS servers'),
             column('Age', 'date', '.metadata.creationTimestamp', 'Age'),
+            {
+              ...column('Survives', 'string', '.status.survives', 'Failures that lose no acknowledged task'),
+              // Shown by `kubectl get -o wide`.
+              priority: 1,
+            },
           ],
         },
       ],

@@ -105,7 +105,7 @@ const config = section(
       ['service', 'grpc', 'log', 'limits', 'session', 'delivery', 'retention', 'metrics', 'tracing'] as const
     ).map((name) => [name, passedOn(`Keys of the section \`${name}\`.`).optional()] as const),
   ),
-  "Further configuration of the brokers, as in docs/configuration.md. What the operator sets (addresses, log, NATS, tokens, certificates) can't be changed here.",
+  "Further configuration of the brokers, as in docs/configuration.md. What the operator sets (addresses, log, NATS, tokens, certificates) can't be changed here. The operator validates it before it replaces any broker.",
 );
 
 /**

@@ -86,6 +86,13 @@ const poolStatus = z
   })
   .describe('One pool.');
 
+const failure = z
+  .enum(['BrokerLoss', 'NatsRestart', 'NatsVolumeLoss', 'PowerFailure'])
+  .describe('One kind of failure.');
+
+const podNames = (description: string) =>
+  z.array(z.string().describe('Name of a pod.')).optional().describe(description);
+
 /** The status: what the operator has found, and what it is doing. */
 export const statusSchema = z
   .object({
@@ -97,7 +104,17 @@ export const statusSchema = z
         'The generation of the spec that this is about; -1: the operator has not seen the cluster yet.',
       ),
     phase: z
-      .enum(['Pending', 'Creating', 'Ready', 'Scaling', 'Updating', 'Paused', 'Degraded', 'Deleting'])
+      .enum([
+        'Pending',
+        'Creating',
+        'Ready',
+        'Scaling',
+        'Rebalancing',
+        'Updating',
+        'Paused',
+        'Degraded',
+        'Deleting',
+      ])
       .optional()
       .describe('Summary in one word; see the conditions.'),
     ready: z.string().optional().describe('Ready and desired brokers: `3/3`.'),
@@ -110,6 +127,15 @@ export const statusSchema = z
     load: z.string().optional().describe('Load of the busiest broker, as of the last change of this status.'),
     endpoint: z.string().optional().describe('Where agents connect to, within the cluster.'),
     natsReady: z.string().optional().describe('Ready and desired NATS servers.'),
+    survives: z
+      .array(failure)
+      .optional()
+      .describe(
+        'Failures that lose no acknowledged task, according to `spec.durability`. BrokerLoss: any number of brokers. NatsRestart: a crash of all NATS processes. NatsVolumeLoss: one NATS server with its data. PowerFailure: any number of machines.',
+      ),
+    readyPods: podNames('Brokers and NATS servers that are ready, and are not being drained or replaced.'),
+    lostPods: podNames('Pods that were ready, have failed or were evicted, and are not ready again yet.'),
+    updateStartTime: time('Start of the update that is in progress.').optional(),
     placement: z
       .object({
         version: count('Their version: how often they were changed.'),
@@ -138,5 +164,7 @@ export type PoolStatus = Readonly<z.output<typeof poolStatus>>;
 export type ScalingStatus = Readonly<z.output<typeof scaling>>;
 /** A drain that is in progress. */
 export type DrainingStatus = Readonly<z.output<typeof draining>>;
+/** A kind of failure that a cluster may survive. */
+export type Failure = z.output<typeof failure>;
 /** One condition. */
 export type Condition = Readonly<z.output<typeof conditionSchema>>;

@@ -100,6 +100,8 @@ export const RESTART = 'agenthub.io/restart';
 export const ROTATE_NATS = 'agenthub.io/rotate-nats-credentials';
 /** Pauses everything that the operator does with this cluster. */
 export const PAUSE = 'agenthub.io/pause';
+/** Keys of the brokers' configuration, separated by commas, that the operator does not validate. */
+export const UNCHECKED_CONFIG = 'agenthub.io/unchecked-config';
 /**
  * On StatefulSets: the image that was chosen. In the pod template, others may change it, such as a webhook that adds a
  * digest.

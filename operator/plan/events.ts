@@ -1,5 +1,9 @@
 import type { BrokerClusterStatus, PoolStatus } from '../api/status.ts';
+import type { LostPod } from './pod-health.ts';
+import type { PodView } from './pods.ts';
+import { POD_LOST } from './verdicts.ts';
 import type { Situation } from './verdicts.ts';
+import { counted, listed } from './words.ts';
 
 /** An Event to record about the cluster. */
 export interface PlannedEvent {
@@ -10,12 +14,10 @@ export interface PlannedEvent {
 }
 
 /** The Events for what has changed between the current status and the next one. */
-export function eventsOf(
-  { cluster, pools, foreignAutoscalers }: Situation,
-  next: BrokerClusterStatus,
-): readonly PlannedEvent[] {
+export function eventsOf(situation: Situation, next: BrokerClusterStatus): readonly PlannedEvent[] {
+  const { cluster, pools, foreignAutoscalers } = situation;
   const { status: before } = cluster;
-  const events: PlannedEvent[] = [];
+  const events = [...lossEvents(situation), ...updateEvents(situation, next)];
   const say = (type: PlannedEvent['type'], reason: string, message: string): void =>
     void events.push({ type, reason, message });
 
@@ -46,7 +48,8 @@ export function eventsOf(
     const former = before.conditions?.find((condition) => condition.type === type);
     const changed = former?.status !== status || former.reason !== reason;
     if (!changed) continue;
-    if (type === 'Degraded' && status === 'True') say('Warning', reason, message);
+    // Each lost pod has its own Event.
+    if (type === 'Degraded' && status === 'True' && reason !== POD_LOST) say('Warning', reason, message);
     if (type === 'Degraded' && status === 'False' && former?.status === 'True')
       say('Normal', 'Recovered', 'what was wrong is right again');
     if ((type === 'CapacityStale' || type === 'ShardHot') && status === 'True') say('Warning', type, message);
@@ -57,6 +60,40 @@ export function eventsOf(
       say('Warning', reason, message);
   }
   return events;
+}
+
+function lossEvents({ cluster, health }: Situation): readonly PlannedEvent[] {
+  const { lostPods = [] } = cluster.status;
+  return health.lost
+    .filter(({ name }) => !lostPods.includes(name))
+    .map((lost) => ({ type: 'Warning', reason: POD_LOST, message: `lost ${lost.name}: ${causeOf(lost)}` }));
+}
+
+function causeOf({ pod }: LostPod): string {
+  if (pod?.nodeLostSince !== undefined) return `node ${pod.node ?? ''} does not answer`;
+  if (pod === undefined || pod.deleting) return 'the pod was deleted or evicted';
+  return pod.trouble?.reason ?? 'the pod is not ready';
+}
+
+function updateEvents(
+  { cluster, pools, nats }: Situation,
+  next: BrokerClusterStatus,
+): readonly PlannedEvent[] {
+  const [was, is] = [cluster.status, next].map(({ updateStartTime }) => updateStartTime !== undefined);
+  if (was === is) return [];
+  if (was === true)
+    return [{ type: 'Normal', reason: 'UpdateCompleted', message: 'all pods run the current spec' }];
+  const brokers = pools.reduce((sum, { pods, revision }) => sum + outdated(pods, revision), 0);
+  const servers = nats === undefined ? 0 : outdated(nats.pods, nats.revision);
+  const what = [
+    ...(brokers > 0 ? [counted(brokers, 'broker')] : []),
+    ...(servers > 0 ? [counted(servers, 'NATS server')] : []),
+  ];
+  return [{ type: 'Normal', reason: 'UpdateStarted', message: `${listed(what)} to replace` }];
+}
+
+function outdated(pods: readonly PodView[], revision: string): number {
+  return pods.filter((pod) => pod.revision !== revision).length;
 }
 
 function newChange(before: PoolStatus | undefined, next: PoolStatus | undefined) {

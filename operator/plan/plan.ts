@@ -5,6 +5,7 @@ import { controllerOf } from '../api/object.ts';
 import type { KubeObject } from '../api/object.ts';
 import type { BrokerClusterStatus, Condition } from '../api/status.ts';
 import { childrenOf } from './children.ts';
+import { invalidConfig } from './config-validation.ts';
 import { IMAGE, LABEL, nameOf, PAUSE, PAUSE_UPDATE, ROTATE_NATS, usesAgentToken } from './context.ts';
 import type { Context, OptionalKinds, VolumeView } from './context.ts';
 import { isLost } from './drain.ts';
@@ -14,6 +15,7 @@ import type { NatsKeys, RotationStep } from './nats-keys.ts';
 import type { Rotation } from './nats-rotation.ts';
 import { planNatsRotation } from './nats-rotation.ts';
 import { otherServers, smallClaims } from './nats-volumes.ts';
+import { podHealth } from './pod-health.ts';
 import { configMapsOf } from './pods.ts';
 import type { PodView } from './pods.ts';
 import { deafPod, leftoverPools } from './leftover.ts';
@@ -113,17 +115,19 @@ export function plan(snapshot: Snapshot): Plan {
   const create = generatedSecrets(cluster, snapshot).filter(
     ({ metadata }) => secrets[metadata.name] === undefined,
   );
-  // Pods need these Secrets. While one is missing, no pod is created or replaced, and running ones continue.
-  const frozen = missing.length > 0 || create.length > 0;
+  const invalid = invalidConfig(context, snapshot.pods);
+  // While new pods could not start, no pod is created or replaced, and running ones continue.
+  const waitsFor = prerequisite(missing.length + create.length, invalid.length);
+  const frozen = waitsFor !== undefined;
   const paused = cluster.metadata.annotations[PAUSE] === 'true';
   const all = [...Object.values(snapshot.pods).flat(), ...snapshot.natsPods];
   // If most nodes seem to be gone, it may be the control plane that is cut off.
   const blind = all.filter((pod) => isLost(pod, now)).length * 2 > all.length;
   const pools = cluster.spec.pools.map((pool) => {
-    const planned = planPool(context, pool, poolState(snapshot, pool.name), now, { frozen, blind });
+    const planned = planPool(context, pool, poolState(snapshot, pool.name), now, { waitsFor, blind });
     return paused ? undecided(planned, cluster) : planned;
   });
-  const nats = natsSituation(context, snapshot, frozen);
+  const nats = natsSituation(context, snapshot, waitsFor);
   const placement = planPlacement(cluster, snapshot.children, snapshot.placement);
   const leftovers = leftoverPools(snapshot, placement.inForce);
   const rotation: Rotation | undefined =
@@ -139,6 +143,7 @@ export function plan(snapshot: Snapshot): Plan {
     cluster,
     pools,
     nats,
+    health: podHealth(cluster, pools, nats),
     rotating: rotation?.waits,
     placement,
     leaving: leftovers.map(({ pool }) => pool),
@@ -146,6 +151,7 @@ export function plan(snapshot: Snapshot): Plan {
     obstacles: [
       ...snapshot.obstacles,
       ...missing,
+      ...invalid,
       ...(snapshot.refused ?? []),
       ...placement.obstacles,
       ...leftovers.flatMap(({ obstacle }) => (obstacle === undefined ? [] : [obstacle])),
@@ -196,6 +202,12 @@ const NOTHING = {
   removePods: [],
   removeObjects: [],
 } as const;
+
+/** What new pods lack in order to start; undefined if nothing. */
+function prerequisite(missingSecrets: number, configFaults: number): string | undefined {
+  if (missingSecrets > 0) return 'Secrets that pods need';
+  return configFaults > 0 ? 'a valid configuration' : undefined;
+}
 
 function contextOf(snapshot: Snapshot): Context {
   const { cluster, kinds, children, secrets, defaultImages, natsKeys, natsVolumes, issuer } = snapshot;
@@ -309,22 +321,27 @@ function missingOthers(snapshot: Snapshot): readonly Obstacle[] {
   return found;
 }
 
-function natsSituation(context: Context, snapshot: Snapshot, frozen: boolean): NatsSituation | undefined {
+function natsSituation(
+  context: Context,
+  snapshot: Snapshot,
+  waitsFor: string | undefined,
+): NatsSituation | undefined {
   const { cluster } = context;
   const { managed } = cluster.spec.nats;
   if (managed === undefined) return undefined;
+  const revision = natsRevision(context, managed);
   const rollout = planRollout({
     now: snapshot.now,
     pods: snapshot.natsPods,
     replicas: managed.servers,
-    revision: natsRevision(context, managed),
+    revision,
     template: templateRevision(find(snapshot.children, 'StatefulSet', nameOf.nats(cluster))),
     paused: cluster.metadata.annotations[PAUSE_UPDATE] === 'true',
-    frozen,
+    waitsFor,
     manual: cluster.spec.update.strategy === 'OnDelete',
     progressDeadlineSeconds: natsDeadlineSeconds(cluster),
   });
-  return { servers: managed.servers, pods: snapshot.natsPods, rollout };
+  return { servers: managed.servers, revision, pods: snapshot.natsPods, rollout };
 }
 
 /** Child objects that are neither wanted nor in use. */

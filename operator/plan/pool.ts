@@ -83,15 +83,15 @@ export interface PoolPlan {
 }
 
 /**
- * Plans what to do about the brokers of a pool. `frozen`: none may be replaced now. `blind`: nodes may be alive although
- * they are silent.
+ * Plans what to do about the brokers of a pool. `waitsFor`: what new pods lack in order to start, so that none may be
+ * replaced now. `blind`: nodes may be alive although they are silent.
  */
 export function planPool(
   context: Context,
   pool: PoolSpec,
   state: PoolState,
   now: number,
-  { frozen, blind }: { readonly frozen: boolean; readonly blind: boolean },
+  { waitsFor, blind }: { readonly waitsFor: string | undefined; readonly blind: boolean },
 ): PoolPlan {
   const { cluster } = context;
   const { spec, status, metadata } = cluster;
@@ -115,7 +115,7 @@ export function planPool(
     revision,
     template: templateRevision(state.set),
     paused: metadata.annotations[PAUSE_UPDATE] === 'true',
-    frozen,
+    waitsFor,
     manual: spec.update.strategy === 'OnDelete',
     progressDeadlineSeconds: spec.update.progressDeadlineSeconds,
     unsettled,
@@ -187,8 +187,8 @@ export function planPool(
     if (step.step !== 'remove') return taken;
     // The StatefulSet may not change for now. Without this, the drain would then begin again and again.
     const drain = former?.drain?.uid === victim.uid ? former.drain : undefined;
-    if (!frozen) return { ...taken, drain, replicas: size - 1 };
-    const reason = `${step.reason}, but stays until the Secrets that pods need are there`;
+    if (waitsFor === undefined) return { ...taken, drain, replicas: size - 1 };
+    const reason = `${step.reason}, but stays while the operator waits for ${waitsFor}`;
     return { ...taken, drain, step: { step: 'wait', reason, held: false } };
   }
 

@@ -14,8 +14,8 @@ export interface RolloutInput {
   /** The revision from which the StatefulSet creates pods. It stays the old one if the change is refused. */
   readonly template: string | undefined;
   readonly paused: boolean;
-  /** Whether Secrets that pods need are missing. */
-  readonly frozen?: boolean;
+  /** What new pods lack in order to start, such as Secrets; undefined if nothing. */
+  readonly waitsFor?: string | undefined;
   /** Whether pods are replaced only when somebody else deletes them. */
   readonly manual: boolean;
   readonly progressDeadlineSeconds: number;
@@ -65,8 +65,8 @@ export function planRollout(input: RolloutInput): Rollout {
   const updated = fresh.length;
   if (outdated.length === 0) return { state: 'done', updated };
   const remaining = `${counted(outdated.length, 'pod')} of ${pods.length} still to be replaced`;
-  if (input.frozen === true) {
-    return { state: 'paused', updated, reason: `the update waits for Secrets that pods need, ${remaining}` };
+  if (input.waitsFor !== undefined) {
+    return { state: 'paused', updated, reason: `the update waits for ${input.waitsFor}, ${remaining}` };
   }
   if (input.paused) return { state: 'paused', updated, reason: `the update is paused, ${remaining}` };
   // New pods would be created from the old revision.

@@ -51,6 +51,8 @@ export interface Metric {
 export interface HotShard {
   readonly shard: number;
   readonly tasksPerSecond: number;
+  /** Absent if no mailbox dominates the shard, or its broker is too old to report it. */
+  readonly mailbox?: Capacity['shards'][number]['busiestMailbox'];
 }
 
 /** What kept the number from being the one that the load needs. */
@@ -222,7 +224,11 @@ function look({ now, spec, pool, current, brokers }: ScaleInput): View {
     bytes: [...bytes.values()],
     hot: [...places].flatMap(([shard, place]) => {
       const load = shards.get(place) ?? 0;
-      return target > 0 && load > target ? [{ shard, tasksPerSecond: Math.round(load) }] : [];
+      if (target === 0 || load <= target) return [];
+      const mailbox = documents
+        .flatMap((document) => document.shards)
+        .find((each) => each.shard === shard && each.tasksPerSecond === load)?.busiestMailbox;
+      return [{ shard, tasksPerSecond: Math.round(load), ...(mailbox === undefined ? {} : { mailbox }) }];
     }),
   };
 }

@@ -1,9 +1,12 @@
 import type { BrokerClusterStatus, PoolStatus } from '../api/status.ts';
 import { mergeConditions } from './conditions.ts';
 import { defaultPool, host, nameOf, selector } from './context.ts';
+import { isUpdating, phaseOf } from './phase.ts';
 import type { PoolPlan } from './pool.ts';
+import { survivedFailures } from './survival.ts';
 import { verdicts } from './verdicts.ts';
-import type { Situation, Verdicts } from './verdicts.ts';
+import type { Situation } from './verdicts.ts';
+import { formatTime } from './words.ts';
 
 /**
  * Figures are updated only if they have changed by more than this share, because each write wakes everybody who
@@ -13,15 +16,16 @@ const FIGURE_CHANGE = 0.2;
 
 /** The status to write; equal to the current one if nothing has happened. */
 export function statusOf(situation: Situation, now: number): BrokerClusterStatus {
-  const { cluster, pools, nats, placement } = situation;
+  const { cluster, pools, nats, health, placement } = situation;
   const { status, metadata, spec } = cluster;
   const judged = verdicts(situation);
+  const updating = isUpdating(situation, judged);
   const first = pools.find(({ pool }) => pool.name === defaultPool(cluster).name);
   const pods = pools.flatMap((pool) => pool.pods);
   const desired = pools.reduce((sum, pool) => sum + pool.desired, 0);
   return {
     observedGeneration: metadata.generation,
-    phase: phaseOf(judged),
+    phase: phaseOf(situation, judged, updating),
     ready: `${pods.filter(({ ready }) => ready).length}/${desired}`,
     brokers: pods.length,
     desiredBrokers: desired,
@@ -34,6 +38,10 @@ export function statusOf(situation: Situation, now: number): BrokerClusterStatus
     ...(nats === undefined
       ? {}
       : { natsReady: `${nats.pods.filter(({ ready }) => ready).length}/${nats.servers}` }),
+    survives: survivedFailures(situation),
+    ...(health.ready.length === 0 ? {} : { readyPods: [...health.ready] }),
+    ...(health.lost.length === 0 ? {} : { lostPods: health.lost.map(({ name }) => name) }),
+    ...(updating ? { updateStartTime: status.updateStartTime ?? formatTime(now) } : {}),
     ...(placement.status === undefined ? {} : { placement: placement.status }),
     pools: pools.map((pool) => poolStatus(pool)),
     conditions: [...mergeConditions(status.conditions ?? [], judged, metadata.generation, now)],
@@ -51,16 +59,6 @@ function poolStatus({ pool, pods, desired, revision, rollout, scale, drain }: Po
     ...(scale === undefined ? {} : { scaling: scale.history }),
     ...(drain === undefined ? {} : { drain }),
   };
-}
-
-function phaseOf(judged: Verdicts): BrokerClusterStatus['phase'] {
-  const is = (type: string): boolean => judged.some((each) => each.type === type && each.status === 'True');
-  const reason = judged.find(({ type }) => type === 'Progressing')?.reason;
-  if (is('Degraded')) return 'Degraded';
-  if (['Paused', 'UpdatePaused', 'UpdateManual'].includes(reason ?? '')) return 'Paused';
-  if (!is('Available')) return is('Progressing') ? 'Creating' : 'Pending';
-  if (!is('Progressing')) return 'Ready';
-  return ['Updating', 'NatsUpdating', 'NatsRotating'].includes(reason ?? '') ? 'Updating' : 'Scaling';
 }
 
 type Figures = Pick<BrokerClusterStatus, 'agents' | 'tasksPerSecond' | 'load'>;

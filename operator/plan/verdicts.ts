@@ -3,11 +3,13 @@ import type { BrokerClusterStatus } from '../api/status.ts';
 import type { Verdict } from './conditions.ts';
 import { defaultPool, PAUSE } from './context.ts';
 import { isLost } from './drain.ts';
+import type { LostPod, PodHealth } from './pod-health.ts';
 import { OUT_OF_MEMORY, UNSCHEDULABLE } from './pods.ts';
 import type { PodView, Trouble } from './pods.ts';
 import type { PoolPlan } from './pool.ts';
 import { isLate, NOT_READY } from './rollout.ts';
 import type { Rollout } from './rollout.ts';
+import type { HotShard } from './scale.ts';
 import { amount, counted, listed } from './words.ts';
 
 /** What conditions depend on. Their messages contain nothing that changes all the time, as each change is a write. */
@@ -17,6 +19,7 @@ export interface Situation {
   readonly cluster: BrokerCluster;
   readonly pools: readonly PoolPlan[];
   readonly nats: NatsSituation | undefined;
+  readonly health: PodHealth;
   /** What the rotation of the brokers' credential for managed NATS is waiting for, if one is in progress. */
   readonly rotating: string | undefined;
   /** What a person must fix before things can go on, each with its remedy. */
@@ -35,10 +38,15 @@ export interface Situation {
 }
 
 const NODE_LOST = 'NodeLost';
+/** The reason of the condition `Degraded`, and of the Event, when a pod that was ready has failed. */
+export const POD_LOST = 'PodLost';
+/** The most hot mailboxes that a message names. */
+const MAX_HOT_MAILBOXES = 5;
 
 /** The state of the managed NATS servers. */
 export interface NatsSituation {
   readonly servers: number;
+  readonly revision: string;
   readonly pods: readonly PodView[];
   readonly rollout: Rollout;
 }
@@ -47,6 +55,11 @@ export interface NatsSituation {
 export interface Obstacle {
   readonly reason: string;
   readonly message: string;
+}
+
+/** The updates of all pools and of the managed NATS servers. */
+export function rolloutsOf({ pools, nats }: Pick<Situation, 'pools' | 'nats'>): readonly Rollout[] {
+  return [...pools, ...(nats === undefined ? [] : [nats])].map(({ rollout }) => rollout);
 }
 
 /** Whether agents are served, which needs a ready broker in every pool. */
@@ -86,7 +99,7 @@ export function progressing({ cluster, pools, nats, ...situation }: Situation): 
     const message = `${former[0]} belongs to a BrokerCluster of the same name that was deleted, and has to go first`;
     return { type, status: 'True', reason: 'FormerLeaving', message };
   }
-  const stuck = [...pools.map(({ rollout }) => rollout), ...(nats === undefined ? [] : [nats.rollout])].find(
+  const stuck = rolloutsOf({ pools, nats }).find(
     ({ state }) => state === 'stuck' || state === 'paused' || state === 'manual',
   );
   if (stuck !== undefined && 'reason' in stuck) {
@@ -155,8 +168,8 @@ export function natsDeadlineSeconds({ spec }: BrokerCluster): number {
   return spec.update.progressDeadlineSeconds * 3;
 }
 
-/** Whether a person has to do something. */
-export function degraded({ now, cluster, pools, nats, obstacles }: Situation): Verdict {
+/** Whether something has failed, or a person has to do something. */
+export function degraded({ now, cluster, pools, nats, health, obstacles }: Situation): Verdict {
   const type = 'Degraded';
   const found = [...obstacles];
   for (const { rollout, pods, step } of pools) {
@@ -167,12 +180,29 @@ export function degraded({ now, cluster, pools, nats, obstacles }: Situation): V
     if (step?.step === 'wait' && step.held) found.push({ reason: 'DrainTimedOut', message: step.reason });
   }
   if (nats !== undefined) found.push(...troubles(nats.pods, now, natsDeadlineSeconds(cluster)));
+  // Any other finding says more than the mere loss of a pod.
+  if (found.length === 0) found.push(...losses(health.lost));
   const [first] = found;
   if (first === undefined) {
     return { type, status: 'False', reason: 'AsExpected', message: 'nothing is known to be wrong' };
   }
   const message = [...new Set(found.map((each) => each.message))].slice(0, 5).join('. ');
   return { type, status: 'True', reason: first.reason, message };
+}
+
+/** Reports lost pods: those on nodes that do not answer first, by node. */
+function* losses(lost: readonly LostPod[]): Generator<Obstacle> {
+  const byNode = Map.groupBy(lost, ({ pod }) => (pod?.nodeLostSince === undefined ? undefined : pod.node));
+  const names = (pods: readonly LostPod[]): string => listed(pods.map(({ name }) => name));
+  for (const [node, pods] of byNode) {
+    if (node === undefined) continue;
+    const message = `lost ${names(pods)}: node ${node} does not answer; ${remedy({ reason: NODE_LOST, message: '' })}`;
+    yield { reason: NODE_LOST, message };
+  }
+  const others = byNode.get(undefined);
+  if (others === undefined) return;
+  const message = `lost ${names(others)}; Kubernetes restarts lost pods; if this lasts, ${remedy({ reason: NOT_READY, message: '' })}`;
+  yield { reason: POD_LOST, message };
 }
 
 /** Reports the same trouble of several pods only once. */
@@ -304,17 +334,26 @@ function neverHeard(pods: readonly PodView[]): readonly string[] {
 /** Whether a single shard has more load than a broker should have. */
 export function shardHot({ cluster, pools }: Situation): Verdict {
   const type = 'ShardHot';
-  const hot = pools.flatMap(({ scale }) => scale?.hot ?? []).map(({ shard }) => String(shard));
+  const shards = pools.flatMap(({ scale }) => scale?.hot ?? []);
+  const hot = shards.map(({ shard }) => String(shard));
   if (hot.length === 0) {
     return { type, status: 'False', reason: 'Even', message: 'no shard is too much for one broker' };
   }
   const target = amount(cluster.spec.autoscaling.targets.tasksPerSecond);
   const [which, theirs] =
     hot.length === 1 ? [`shard ${hot[0]} alone gets`, 'its'] : [`shards ${listed(hot)} each get`, 'their'];
+  const mailboxes = shards.flatMap(busiestMailbox).slice(0, MAX_HOT_MAILBOXES);
+  const cause = mailboxes.length === 0 ? '' : ` (${mailboxes.join('; ')})`;
   const message =
-    `${which} more than ${target} tasks/s, and more brokers don't help: give ${theirs} busiest task type a rule with ` +
-    `spread, or ${theirs} agents a pool of their own`;
+    `${which} more than ${target} tasks/s${cause}, and more brokers don't help: give ${theirs} busiest task type a ` +
+    `rule with spread, or ${theirs} agents a pool of their own`;
   return { type, status: 'True', reason: 'AboveTarget', message };
+}
+
+function busiestMailbox({ shard, mailbox }: HotShard): readonly string[] {
+  if (mailbox === undefined) return [];
+  const namespace = mailbox.namespace === undefined ? '' : ` in namespace ${mailbox.namespace}`;
+  return [`the busiest mailbox of shard ${shard} is ${JSON.stringify(mailbox.name)}${namespace}`];
 }
 
 /** Whether a broker is being drained. */

@@ -25,6 +25,7 @@ test('one helm install and one object are a cluster that is ready', async () => 
   const [head, row] = (await hub.kubectl('get', 'bc')).split('\n').map((line) => line.split(/\s+/));
   expect(head!.slice(0, 4)).toEqual(['NAME', 'READY', 'DESIRED', 'BROKERS']);
   expect(row!.slice(0, 4)).toEqual(['hub', '3/3', '3', '3']);
+  expect(row![head!.indexOf('NATS')]).toBe('1/1');
   expect(await hub.field('bc/hub', '.status.phase')).toBe('Ready');
   expect(await hub.field('bc/hub', '.status.conditions[?(@.type=="Degraded")].status')).toBe('False');
 });

@@ -178,6 +178,14 @@ const status = async (): Promise<BrokerClusterStatus> =>
   (await direct.get(BROKER_CLUSTER, at('hub'))).status ?? {};
 const condition = async (type: string) => (await status()).conditions?.find((each) => each.type === type);
 const phase = (wanted: string) => eventually(async () => (await status()).phase === wanted, 60_000);
+const uids = async (): Promise<(string | undefined)[]> =>
+  (await direct.list(POD, { namespace })).items.map(({ metadata }) => metadata.uid).sort();
+/** The reasons of the Events in the namespace. */
+const eventReasons = async (): Promise<string[]> => {
+  const type = { apiVersion: 'v1', kind: 'Event', plural: 'events', namespaced: true };
+  const { items } = await direct.list(type, { namespace });
+  return (items as (KubeObject & { reason: string })[]).map(({ reason }) => reason);
+};
 const replicas = async (): Promise<number> => {
   const set = await direct.get(STATEFUL_SET, at('hub-default'));
   return (set.spec as { replicas: number }).replicas;
@@ -185,6 +193,11 @@ const replicas = async (): Promise<number> => {
 const images = async (): Promise<string[]> => {
   const { items } = await direct.list(POD, { namespace, labelSelector: 'agenthub.io/pool=default' });
   return items.map(({ spec }) => (spec as { containers: { image: string }[] }).containers[0]!.image);
+};
+/** The cells that `kubectl get -o wide` shows, by column. */
+const columns = async (): Promise<Record<string, unknown>> => {
+  const { columnDefinitions, rows } = await server.table(pathOf(BROKER_CLUSTER, at('hub')));
+  return Object.fromEntries(columnDefinitions.map(({ name }, index) => [name, rows[0]?.cells[index]]));
 };
 const textsOf = ({ data = {} }: SecretObject): Record<string, string> =>
   Object.fromEntries(
@@ -314,7 +327,44 @@ describe('the operator, on a real API server', () => {
     await eventually(async () => (await images()).every((image) => image === 'agenthub:2'), 90_000);
     await phase('Ready');
     expect(workloads.history).toEqual({ lossy: [], mostAway: 1 });
+    await eventually(async () => (await eventReasons()).includes('UpdateCompleted'));
+    expect((await eventReasons()).filter((reason) => /^(Update|PodLost)/.test(reason)).sort()).toEqual([
+      'UpdateCompleted',
+      'UpdateStarted',
+    ]);
   }, 180_000);
+
+  test('reports a lost NATS pod in the columns of kubectl get, and in an Event', async () => {
+    await make();
+    await phase('Ready');
+    stopStepping = true;
+    await stepping;
+    await direct.delete(POD, at('hub-nats-0'), { gracePeriodSeconds: 0 });
+    await phase('Degraded');
+    expect(await columns()).toMatchObject({
+      Ready: '3/3',
+      NATS: '0/1',
+      Phase: 'Degraded',
+      Survives: '["BrokerLoss","NatsRestart"]',
+    });
+    await eventually(async () => (await eventReasons()).includes('PodLost'));
+    await eventually(async () => {
+      await workloads.step();
+      return (await status()).phase === 'Ready';
+    });
+  }, 120_000);
+
+  test('finds a typo in spec.config before it drains a broker', async () => {
+    await make();
+    await phase('Ready');
+    const before = await uids();
+    await change({ config: { log: { levl: 'debug' } } });
+    await eventually(async () => (await condition('Degraded'))?.reason === 'InvalidConfig');
+    await change({ config: { log: null } });
+    await phase('Ready');
+    expect(await uids()).toEqual(before);
+    expect(await eventReasons()).not.toContain('Draining');
+  }, 120_000);
 
   test('stops at an image that can not be had, and goes back', async () => {
     await make();
@@ -336,8 +386,6 @@ describe('the operator, on a real API server', () => {
   test('says what the API server refuses, and restarts nobody for it', async () => {
     await make();
     await phase('Ready');
-    const uids = async (): Promise<(string | undefined)[]> =>
-      (await direct.list(POD, { namespace })).items.map(({ metadata }) => metadata.uid).sort();
     const before = await uids();
     await change({ podTemplate: { spec: { tolerationz: [] } } });
     await eventually(async () => (await condition('Degraded'))?.reason === 'ApplyFailed');

@@ -2,9 +2,11 @@ import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
 import https from 'node:https';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve as resolvePath } from 'node:path';
+import { json } from 'node:stream/consumers';
 import { CERTIFICATE, KEY } from './certificate.ts';
 import { freePort } from './nats-server.ts';
 
@@ -23,6 +25,12 @@ export const TOKENS = {
   /** The account that the chart creates for the operator, if the release is `agenthub` in the namespace `operators`. */
   operator: 'operator-token',
 };
+
+/** Objects in the form that `kubectl get` prints. */
+interface Table {
+  readonly columnDefinitions: readonly { readonly name: string }[];
+  readonly rows: readonly { readonly cells: readonly unknown[] }[];
+}
 
 /**
  * A real Kubernetes API server with its etcd, on loopback, but without nodes and controllers: nothing makes pods of
@@ -113,6 +121,17 @@ export class KubeApiServer {
     writeFileSync(join(dir, 'token'), token);
     writeFileSync(join(dir, 'ca.crt'), CERTIFICATE);
     return dir;
+  }
+
+  /** Reads the objects at a path as `kubectl get` does. */
+  async table(path: string): Promise<Table> {
+    const headers = {
+      authorization: `Bearer ${TOKENS.admin}`,
+      accept: 'application/json;as=Table;g=meta.k8s.io;v=v1',
+    };
+    const request = https.get(this.url + path, { ca: CERTIFICATE, headers, agent: false });
+    const [response] = (await once(request, 'response')) as [IncomingMessage];
+    return (await json(response)) as Table;
   }
 
   /** Kills the API server, as in a crash. Its etcd goes on. */

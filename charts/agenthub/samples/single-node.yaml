@@ -6,6 +6,7 @@ metadata:
 spec:
   replicas: 1
   pools: [{ name: default, minReplicas: 1, maxReplicas: 3 }]
-  durability: { replicas: 1 }
+  # The only copy is flushed before each acknowledgement, so it survives a power failure.
+  durability: { replicas: 1, sync: always }
   nats: { managed: { servers: 1, volume: { size: 1Gi, onDelete: Delete } } }
   auth: { anonymous: true }

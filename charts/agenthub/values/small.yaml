@@ -2,7 +2,8 @@
 cluster:
   spec:
     replicas: 2
-    durability: { replicas: 1 }
+    # The only copy is flushed before each acknowledgement, so it survives a power failure.
+    durability: { replicas: 1, sync: always }
     nats:
       managed:
         servers: 1

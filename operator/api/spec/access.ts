@@ -79,8 +79,15 @@ const jwt = ruled(
       'ca.crt',
       'Authorities that sign the certificate of jwksUrl. Default: the public ones.',
     ).optional(),
+    // A default would change the spec of existing clusters, and so replace their brokers.
+    requiredClaims: z
+      .record(z.string(), z.array(z.string().min(1).max(512)).min(1).max(64))
+      .optional()
+      .describe(
+        'Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`. Needs brokers newer than 0.1.0.',
+      ),
     nameClaim: claim('sub', 'Claim with the name of the agent.'),
-    groupsClaim: claim('groups', 'Claim with its groups.'),
+    groupsClaim: claim('groups', 'Claim with its groups. Claims may be nested: `realm_access.roles`.'),
     namespaceClaim: z
       .string()
       .min(1)

@@ -33,7 +33,7 @@ export const durability = section(
       .enum(['interval', 'always'])
       .default('interval')
       .describe(
-        'When NATS flushes to the device: every second, or before each acknowledgement, which survives a power failure of all servers at once and costs throughput. With `nats.external`, set it to what those servers do.',
+        'When NATS flushes to the device: every second, or before each acknowledgement, which costs throughput. Only `always` survives a power failure; see `status.survives`. With `nats.external`, set it to what those servers do.',
       ),
     maxBytesPerShard: quantity(
       'Largest size of the log of a shard. 0: no limit but that of NATS. Can be changed later.',

@@ -127,6 +127,7 @@ function issuers({ cluster, issuer }: Context): object {
             jwks: jwt.jwksUrl ?? `${FILES.jwks}/jwks.json`,
             ...(jwt.ca === undefined ? {} : { caFile: `${FILES.jwksCa}/ca.crt` }),
             clockSkewMs: `${jwt.clockSkewSeconds}s`,
+            ...(jwt.requiredClaims === undefined ? {} : { requiredClaims: jwt.requiredClaims }),
             nameClaim: jwt.nameClaim,
             groupsClaim: jwt.groupsClaim,
             ...(jwt.namespaceClaim === undefined ? {} : { namespaceClaim: jwt.namespaceClaim }),

@@ -74,6 +74,21 @@ test.each([
 });
 
 test.each([
+  [{ name: 'type:ocr' }, '(the busiest mailbox of shard 3 is "type:ocr")'],
+  [{ name: 'a\u001b[2J', namespace: 'acme' }, 'is "a\\u001b[2J" in namespace acme)'],
+])('ShardHot names the busiest mailbox %j of a hot shard, and of no other', (busiestMailbox, text) => {
+  const shards = [
+    { ...shard(2, 10), busiestMailbox: { name: 'quiet' } },
+    { ...shard(3, 60_000), busiestMailbox },
+  ];
+  const pods = { default: [pod(0, { answers: answers('a', { shards }) })] };
+  const { conditions } = plan(snapshot({}, { pods })).status;
+  const message = conditions?.find(({ type }) => type === 'ShardHot')?.message;
+  expect(message).toContain(text);
+  expect(message).not.toContain('quiet');
+});
+
+test.each([
   [10, 2000],
   [60, 6000],
   [86_400, 15_000],

@@ -108,6 +108,11 @@ export class World {
     this.#update('OneByOne');
   }
 
+  /** A user changes these fields of the spec. */
+  change(spec: object): void {
+    Object.assign(this.#spec, spec);
+  }
+
   /** Perhaps something happens. */
   trouble(): void {
     const random = this.#random;

@@ -1,0 +1,96 @@
+import { execFile } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { CONFIG_FILE } from '../../operator/plan/resources/broker-config.ts';
+import { plan } from '../../operator/plan/plan.ts';
+import { HttpPods } from '../../operator/pods.ts';
+import type { PodAddress } from '../../operator/pods.ts';
+import { connect } from '../../src/client/index.ts';
+import { loadConfig } from '../../src/config/load.ts';
+import { accessWarnings } from '../../src/edge/access-warnings.ts';
+import { startEmbedded } from '../../src/embedded.ts';
+import type { Embedded } from '../../src/embedded.ts';
+import { silent } from '../../src/std/logger.ts';
+import { cluster, unmade } from './plan/support.ts';
+
+interface Container {
+  readonly env: readonly { name: string; valueFrom?: { secretKeyRef?: { key: string } } }[];
+  readonly livenessProbe: { httpGet: { path: string } };
+  readonly readinessProbe: { httpGet: { path: string } };
+}
+
+const PRE_STOP = join(import.meta.dirname, '../../src/cli/pre-stop.ts');
+const pods = new HttpPods({ timeoutMs: 60_000 });
+const { signal } = new AbortController();
+
+const dir = mkdtempSync(join(tmpdir(), 'agenthub-broker-pod-'));
+const file = join(dir, CONFIG_FILE);
+const { apply } = plan(unmade(cluster()));
+const ofBrokers = (kind: string) =>
+  apply.find((object) => object.kind === kind && object.metadata.name.startsWith('hub-default'))!;
+const { template } = ofBrokers('StatefulSet').spec as { template: { spec: { containers: Container[] } } };
+const container = template.spec.containers[0]!;
+
+/** The content of a key of the generated Secrets. */
+const secret = (key: string): string => `${key}-0123456789abcdef`;
+/** The variables that the pod gets from Secrets. */
+const env = Object.fromEntries(
+  container.env.flatMap(({ name, valueFrom }) =>
+    valueFrom?.secretKeyRef === undefined ? [] : [[name, secret(valueFrom.secretKeyRef.key)]],
+  ),
+);
+
+let broker: Embedded;
+let address: PodAddress;
+
+beforeAll(async () => {
+  writeFileSync(file, (ofBrokers('ConfigMap')['data'] as Record<string, string>)[CONFIG_FILE]!);
+  const flags = { grpcHost: '127.0.0.1', grpcPort: 0, httpHost: '127.0.0.1', httpPort: 0, dataLog: 'memory' };
+  broker = await startEmbedded(loadConfig({ file, env, flags }).config, silent);
+  address = { ip: '127.0.0.1', port: broker.httpPort, token: secret('admin-token') };
+});
+
+afterAll(async () => {
+  await broker?.stop();
+  rmSync(dir, { recursive: true });
+});
+
+test("the configuration of the operator's broker pods causes no access warning", () => {
+  expect(accessWarnings(loadConfig({ file, env, flags: {} }).config)).toEqual([]);
+});
+
+test("a broker pod's probes succeed without a token, also through a service mesh", async () => {
+  for (const { httpGet } of [container.livenessProbe, container.readinessProbe]) {
+    const headers = { 'x-forwarded-proto': 'http' };
+    const response = await fetch(`http://127.0.0.1:${broker.httpPort}${httpGet.path}`, { headers });
+    expect(response.status).toBe(200);
+  }
+});
+
+test('a broker reports the busiest mailbox of a shard to the operator', async () => {
+  await using client = await connect({ address: `127.0.0.1:${broker.grpcPort}`, token: secret('token') });
+  await Promise.all(Array.from({ length: 20 }, () => client.publish({ capability: 'ocr', payload: 'page' })));
+  const { shards } = await pods.capacity(address, signal);
+  expect(shards.filter(({ busiestMailbox }) => busiestMailbox !== undefined)).toMatchObject([
+    { queued: 20, busiestMailbox: { name: 'type:ocr' } },
+  ]);
+});
+
+test("the operator's drain calls rely on its token, not on being local", async () => {
+  await expect(pods.drain({ ...address, token: undefined }, signal)).rejects.toMatchObject({
+    code: 'unauthenticated',
+  });
+  expect((await pods.drain(address, signal)).state).not.toBe('serving');
+  expect((await pods.undrain(address, signal)).state).toBe('serving');
+});
+
+test("the preStop hook drains the broker with the pod's environment", async () => {
+  await promisify(execFile)(process.execPath, [PRE_STOP, '60', `http://127.0.0.1:${broker.httpPort}`], {
+    env,
+  });
+  expect((await pods.drainStatus(address, signal)).state).toBe('drained');
+  await pods.undrain(address, signal);
+});
