@@ -1,16 +1,14 @@
-import { isUtf8 } from 'node:buffer';
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import { McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
-import type { Hub, TaskProgress, TaskQuery, TaskResult } from '../client/index.ts';
+import type { Hub, TaskProgress, TaskQuery } from '../client/index.ts';
 import { within } from '../client/within.ts';
 import type { Clock } from '../std/clock.ts';
-import { HubError, toHubError } from '../std/errors.ts';
-import { systemRandom } from '../std/system.ts';
+import { toHubError } from '../std/errors.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
-import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
-import { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import { span } from './format.ts';
+import { contentOf, text } from './mcp-content.ts';
+import type { McpTasks, Waiter } from './mcp-tasks.ts';
 import { isServed, whatWasMeant } from './meant.ts';
 import { whyOf, withoutResults } from './tasks.ts';
 
@@ -26,51 +24,30 @@ const HINT_MS = 1000;
 const AGENT = z
   .string()
   .describe('An agent, such as planner, or type:<capability> for any agent that has the capability');
-const TASK = z.string().describe('What the agent gets: a text, or JSON if it expects that');
+const TASK = z
+  .union([z.string(), z.record(z.string(), z.unknown()), z.array(z.unknown())])
+  .describe('What the agent gets: a text, or an object or array if it expects JSON');
 
 const INSTRUCTIONS = `Other agents can do work for you. list_agents says which there are; ask_agent gives one of them a \
 task. Some take long: then you get the id of the task, and get_result waits for the result. You can ask several at a time.`;
 
 /** Options of {@link mcpServer}. */
 export interface McpOptions {
-  readonly hub: Hub;
+  /** Resolves with the connection to the broker. Called for each tool call, which fails if this rejects. */
+  readonly connection: () => Promise<Hub>;
+  readonly tasks: McpTasks;
   readonly clock: Clock;
   readonly version: string;
   /** How long a call waits for a result, in milliseconds. */
   readonly waitMs: number;
-  /** Aborted when the application ends. Its tasks go on. */
-  readonly left: AbortSignal;
-}
-
-/** A task that was given to an agent. */
-interface Errand {
-  readonly to: string;
-  readonly result: Promise<CallToolResult>;
-  /** The latest progress report. */
-  progress?: TaskProgress;
-  /** Passes progress reports on to the call that waits for the result now. */
-  report: (progress: TaskProgress) => void;
-  /** Stops the work on it. */
-  readonly cancel: () => void;
 }
 
 /**
  * A server of the Model Context Protocol that lets a model give tasks to agents
  * (https://modelcontextprotocol.io/specification).
  */
-export function mcpServer(options: McpOptions): McpServer {
-  const { hub, version, waitMs } = options;
+export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOptions): McpServer {
   const server = new McpServer({ name: 'agenthub', version }, { instructions: INSTRUCTIONS });
-  const errands = new Map<string, Errand>();
-  const errand = (id: string): Errand => {
-    const known = errands.get(id);
-    if (known === undefined)
-      throw new HubError(
-        'not_found',
-        `there is no open task ${id}: its result was given, or it was cancelled`,
-      );
-    return known;
-  };
 
   server.registerTool(
     'list_agents',
@@ -78,7 +55,7 @@ export function mcpServer(options: McpOptions): McpServer {
       description: 'List the agents that are connected, by the names under which ask_agent reaches them.',
       annotations: { readOnlyHint: true },
     },
-    async () => text(await listed(hub).catch(unlisted)),
+    async () => text(await listed(await connection()).catch(unlisted)),
   );
 
   server.registerTool(
@@ -88,34 +65,62 @@ export function mcpServer(options: McpOptions): McpServer {
         'List tasks of all agents, the oldest first, with what each waits for, who works on it, or why it was given up.',
       inputSchema: z.object({
         agent: z.string().optional().describe('Only tasks for this agent or type:<capability>'),
-        state: z.enum(['queued', 'delayed', 'running', 'dead']).optional().describe('dead: given up'),
+        state: z
+          .enum(['queued', 'delayed', 'running', 'dead', 'succeeded'])
+          .optional()
+          .describe('dead: given up. succeeded: finished tasks whose results get_result can read'),
       }),
       annotations: { readOnlyHint: true },
     },
-    async ({ agent, state }) => text(await listedTasks(hub, options.clock.now(), agent, state && [state])),
+    async ({ agent, state }) => {
+      const unread = tasks
+        .unread()
+        .filter(({ to }) => state === undefined && (agent ?? to) === to)
+        .map(({ id, to }) => `${id} for ${to}: ended, get_result has the result`);
+      const others = await listedTasks(await connection(), clock.now(), agent, state && [state]);
+      return text([...unread.slice(-TASKS), ...others].join('\n') || 'There are no such tasks.');
+    },
   );
 
   server.registerTool(
     'ask_agent',
     {
-      description: 'Give an agent a task, and wait for its result.',
+      description:
+        'Give an agent a task, and wait for its result. If this call times out, the task goes on: repeat the call with the same arguments to wait for it again.',
       inputSchema: z.object({ agent: AGENT, task: TASK }),
     },
     async ({ agent, task }, context) => {
-      const id = systemRandom.token(8);
-      errands.set(id, begun(hub, id, agent, task));
-      return outcome(id, context, true);
+      const hub = await connection();
+      const { signal } = context.mcpReq;
+      signal.throwIfAborted();
+      const id = tasks.ask(hub, agent, task);
+      signal.addEventListener('abort', () => tasks.abandon(id));
+      return outcome(hub, { id, mailbox: agent, offset: 0 }, context);
     },
   );
 
   server.registerTool(
     'get_result',
     {
-      description: 'Wait again for the result of a task that ask_agent has not had in time.',
-      inputSchema: z.object({ task_id: z.string() }),
+      description:
+        'Wait for the result of a task that ask_agent has not had in time, or read on in a truncated result.',
+      inputSchema: z.object({
+        task_id: z.string(),
+        offset: z
+          .number()
+          .int()
+          .min(0)
+          .optional()
+          .describe('Where to read on in a truncated result, in bytes'),
+        agent: z
+          .string()
+          .optional()
+          .describe('The agent of the task; only needed if ask_agent did not start it'),
+      }),
       annotations: { readOnlyHint: true },
     },
-    ({ task_id: id }, context) => outcome(id, context, false),
+    async ({ task_id: id, offset = 0, agent }, context) =>
+      outcome(await connection(), { id, mailbox: tasks.mailboxOf(id) ?? agent, offset }, context),
   );
 
   server.registerTool(
@@ -134,6 +139,7 @@ export function mcpServer(options: McpOptions): McpServer {
       }),
     },
     async ({ agent, task, task_id: id, cron, time_zone: timeZone }) => {
+      const hub = await connection();
       await hub.publish({ to: agent, id, payload: task, repeat: { cron, timeZone } });
       return text(`Task ${id} repeats. list_tasks says when it is next, and cancel_task ends it.`);
     },
@@ -146,62 +152,40 @@ export function mcpServer(options: McpOptions): McpServer {
       inputSchema: z.object({ task_id: z.string() }),
     },
     async ({ task_id: id }) => {
-      const known = errands.get(id);
-      if (known === undefined) await cancel(hub, id);
-      known?.cancel();
-      errands.delete(id);
+      await tasks.cancel(await connection(), id);
       return text(`Task ${id} is cancelled.`);
     },
   );
 
-  /** The result of a task, or, if it takes long, how to get it later. Whoever gives up the first call cancels the task. */
-  async function outcome(id: string, { mcpReq }: ServerContext, isFirst: boolean): Promise<CallToolResult> {
-    const waited = errand(id);
-    const { promise: late, resolve } = Promise.withResolvers<undefined>();
-    const timer = options.clock.after(waitMs, () => resolve(undefined));
-    const giveUp = (): void => {
-      if (isFirst && !options.left.aborted) waited.cancel();
-      else resolve(undefined);
+  /** The result of a task or, if it takes long, how to get it later. A cancelled call leaves the task running. */
+  async function outcome(
+    hub: Hub,
+    {
+      id,
+      mailbox,
+      offset,
+    }: { readonly id: string; readonly mailbox: string | undefined; readonly offset: number },
+    { mcpReq }: ServerContext,
+  ): Promise<CallToolResult> {
+    const timeout = new AbortController();
+    const timer = clock.after(waitMs, () => timeout.abort());
+    const report = reporterOf(mcpReq);
+    let progress: TaskProgress | undefined;
+    const waiter: Waiter = {
+      signal: AbortSignal.any([mcpReq.signal, timeout.signal]),
+      onProgress: (latest) => report((progress = latest)),
     };
-    mcpReq.signal.addEventListener('abort', giveUp, { once: true });
-    waited.report = reporterOf(mcpReq);
-    const result = await Promise.race([waited.result, late]);
-    timer.cancel();
-    mcpReq.signal.removeEventListener('abort', giveUp);
-    waited.report = () => {};
-    if (result === undefined) return text(await stateOf(hub, options.clock, id, waited));
-    errands.delete(id);
-    return result;
+    const result = await tasks.result(hub, id, mailbox, waiter).finally(() => timer.cancel());
+    if (result !== undefined) return contentOf(result, offset);
+    mcpReq.signal.throwIfAborted();
+    return text(await stateOf(hub, clock, id, mailbox, progress));
   }
 
   return server;
 }
 
-function begun(hub: Hub, id: string, to: string, payload: string): Errand {
-  const controller = new AbortController();
-  const onProgress = (progress: TaskProgress): void => {
-    errand.progress = progress;
-    errand.report(progress);
-  };
-  const errand: Errand = {
-    to,
-    result: hub
-      .request({ to, id, payload }, { signal: controller.signal, onProgress })
-      .then(contentOf, failed),
-    report: () => {},
-    cancel: () => controller.abort(),
-  };
-  return errand;
-}
-
-/** Cancels a task that somebody else has given, or that repeats. */
-async function cancel(hub: Hub, taskId: string): Promise<void> {
-  const { outcome } = await hub.call(Broker.method.cancelTask, { taskId });
-  if (outcome !== CancelOutcome.CANCELLED) throw new HubError('not_found', `there is no open task ${taskId}`);
-}
-
 /** Passes progress on to an application that wants to hear of it. */
-function reporterOf({ _meta, notify }: ServerContext['mcpReq']): Errand['report'] {
+function reporterOf({ _meta, notify }: ServerContext['mcpReq']): Waiter['onProgress'] {
   const progressToken = _meta?.progressToken;
   if (progressToken === undefined) return () => {};
   let reported = 0;
@@ -214,39 +198,31 @@ function reporterOf({ _meta, notify }: ServerContext['mcpReq']): Errand['report'
 }
 
 /** Why there is no result yet, and what to do about it. */
-async function stateOf(hub: Hub, clock: Clock, id: string, { to, progress }: Errand): Promise<string> {
+async function stateOf(
+  hub: Hub,
+  clock: Clock,
+  id: string,
+  to: string | undefined,
+  progress: TaskProgress | undefined,
+): Promise<string> {
+  const advice = 'Call get_result with this task_id to wait for it.';
+  if (hub.state === 'reconnecting')
+    return `Task ${id} has an unknown state, because the broker can't be reached. ${advice}`;
   let why = progress && `It is at ${progress.percent} %${progress.message && `: ${progress.message}`}.`;
   // Without a connection, the question would take longer than an application waits.
-  if (why === undefined)
+  if (why === undefined && to !== undefined)
     await within(
       clock,
       HINT_MS,
       hintFor(hub, to).then((hint) => (why = hint)),
     );
-  return [`Task ${id} is not done yet.`, why, 'Call get_result with this task_id to wait for it.']
-    .filter(Boolean)
-    .join(' ');
+  return [`Task ${id} is not done yet.`, why, advice].filter(Boolean).join(' ');
 }
 
 /** What to know if nobody works for the agent. Who may not see mailboxes is told nothing. */
 async function hintFor(hub: Hub, to: string): Promise<string> {
   if (await isServed(hub, to).catch(() => true)) return '';
   return `Nobody works for ${to} now. ${await whatWasMeant(hub, to)}`.trimEnd();
-}
-
-/** What the agent has answered, as a model can read it. */
-function contentOf({ payload, contentType }: TaskResult): CallToolResult {
-  const bytes = Buffer.from(payload);
-  if (isUtf8(bytes)) return text(bytes.toString());
-  const data = bytes.toString('base64');
-  const mimeType = contentType;
-  if (mimeType.startsWith('image/')) return { content: [{ type: 'image', data, mimeType }] };
-  if (mimeType.startsWith('audio/')) return { content: [{ type: 'audio', data, mimeType }] };
-  return text(`The result is ${bytes.length} bytes of ${mimeType || 'binary data'}.`);
-}
-
-function failed(error: unknown): CallToolResult {
-  return { ...text(toHubError(error).message), isError: true };
 }
 
 /** Who works on what, one mailbox per line. */
@@ -271,15 +247,16 @@ async function listedTasks(
   now: number,
   agent?: string,
   states?: TaskQuery['states'],
-): Promise<string> {
+): Promise<string[]> {
   const lines: string[] = [];
   const query = { mailbox: agent, states, pageSize: TASKS + 1 };
   for await (const task of withoutResults(hub.listTasks(query))) {
-    if (lines.length === TASKS) return [...lines, 'and more'].join('\n');
+    if (lines.length === TASKS) return [...lines, 'and more'];
     const why = task.state === 'running' ? `${task.executor} works on it` : whyOf(task);
-    lines.push(`${task.id} for ${task.mailbox}: ${task.state}, ${span(now - task.acceptedAtMs)} old, ${why}`);
+    const facts = [task.state, `${span(now - task.acceptedAtMs)} old`, why].filter(Boolean);
+    lines.push(`${task.id} for ${task.mailbox}: ${facts.join(', ')}`);
   }
-  return lines.join('\n') || 'There are no such tasks.';
+  return lines;
 }
 
 /** What to do without the list. A policy has to allow it, and `ask_agent` works without. */
@@ -287,8 +264,4 @@ function unlisted(error: unknown): string {
   if (toHubError(error).code !== 'permission') throw error;
   return 'You are not allowed to list the agents, but ask_agent reaches them: ask the user for the name of one. \
 An administrator can allow the list by a rule of the policy with admin: [listAgents].';
-}
-
-function text(said: string): CallToolResult {
-  return { content: [{ type: 'text', text: said }] };
 }

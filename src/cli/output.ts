@@ -31,7 +31,7 @@ export class Output {
   /** Writes a table, or one JSON array. People see `none` instead of an empty table. */
   list<T extends object>(items: readonly T[], columns: readonly Column<T>[], none: string): void {
     if (this.json) this.document(items);
-    else if (items.length === 0) this.say(none);
+    else if (items.length === 0) this.say(printable(none));
     else this.say(this.table(items, columns));
   }
 
@@ -41,7 +41,7 @@ export class Output {
     const rows = Object.entries(facts).filter(([, fact]) => fact !== undefined && fact !== '');
     const width = Math.max(...rows.map(([name]) => name.length));
     for (const [name, fact] of rows)
-      this.say(`${this.colors.dim(name.padEnd(width))}  ${printable(String(fact))}`);
+      this.say(`${this.colors.dim(printable(name).padEnd(width))}  ${printable(String(fact))}`);
   }
 
   /** Formats a table without lines, so that it is easy to cut, search and paste. */
@@ -65,15 +65,15 @@ export class Output {
 
   /** Writes one event of a stream: a line of text, or a line of JSON. */
   event(value: object, text: string): void {
-    this.say(this.json ? JSON.stringify(value) : printable(text));
+    this.say(this.json ? printableJson(JSON.stringify(value)) : printable(text));
   }
 
   /** Writes a JSON document. */
   document(value: object): void {
-    this.say(JSON.stringify(value, undefined, 2));
+    this.say(printableJson(JSON.stringify(value, undefined, 2)));
   }
 
-  /** Writes a line of text. */
+  /** Writes a line of text as it is, with its colours. Users' text in it must be {@link printable}. */
   say(text: string): void {
     this.stream.write(`${text}\n`);
   }
@@ -88,4 +88,19 @@ export class Output {
 export function printable(text: string): string {
   // eslint-disable-next-line no-control-regex
   return text.replaceAll(/[\u0000-\u0008\u000b-\u001f\u007f-\u009f]+/g, ' ');
+}
+
+/** Escapes the control characters that `JSON.stringify` leaves in strings: DEL and C1. The values stay the same. */
+export function printableJson(json: string): string {
+  return json.replaceAll(/[\u007f-\u009f]/g, (control) => `\\u00${control.charCodeAt(0).toString(16)}`);
+}
+
+/** Writes a line for people, without control characters. */
+export function note(screen: Screen, text: string): void {
+  screen.write(`${printable(text)}\n`);
+}
+
+/** Writes a warning for people, without control characters. */
+export function warn(screen: Screen, text: string): void {
+  screen.write(`${colorsOf(screen).yellow('warning:')} ${printable(text)}\n`);
 }

@@ -38,10 +38,24 @@ async function started(...flags: readonly string[]): Promise<Client> {
   return client;
 }
 
+/** The id of the first task that is listed for an agent, once it is listed. */
+async function idOfTaskFor(agent: string): Promise<string> {
+  let id: string | undefined;
+  await until(async () => (id = /^(\w+) for /.exec(await call('list_tasks', { agent }))?.[1]) !== undefined);
+  return id!;
+}
+
+/** Calls a tool, and then get_result until the task is done. */
+async function finished(tool: string, input: Record<string, unknown>, by = app): Promise<string> {
+  const answer = await call(tool, input, {}, by);
+  const id = /^Task (\w+) (is not done yet|has an unknown state)/.exec(answer)?.[1];
+  return id === undefined ? answer : finished('get_result', { task_id: id }, by);
+}
+
 /** What a tool answers: its text, after `error: ` if it has failed. */
 async function call(
   tool: string,
-  input: Record<string, string> = {},
+  input: Record<string, unknown> = {},
   options: Parameters<Client['callTool']>[1] = {},
   by = app,
 ): Promise<string> {
@@ -106,7 +120,7 @@ test('a model lets a task repeat, and ends it, also after the application was re
   await other.close();
 });
 
-test('a result that takes long is fetched later, once', async () => {
+test('a result that takes long is fetched later, as often as needed', async () => {
   const gate = Promise.withResolvers<string>();
   await hub.work('sleepy', (_task, context) => {
     context.progress(20, 'yawning');
@@ -118,7 +132,8 @@ test('a result that takes long is fetched later, once', async () => {
   const later = call('get_result', { task_id: id });
   gate.resolve('awake');
   expect(await later).toBe('awake');
-  expect(await call('get_result', { task_id: id })).toMatch(/^error: there is no open task/);
+  expect(await call('get_result', { task_id: id })).toBe('awake');
+  expect(await call('cancel_task', { task_id: id })).toMatch(/^error: .*already ended$/);
 });
 
 test('why an agent has failed, and that nobody is there, is said in words', async () => {
@@ -133,20 +148,116 @@ test('why an agent has failed, and that nobody is there, is said in words', asyn
   await until(async () => (await hub.getTask({ mailbox: 'nobody', id }))?.state === 'cancelled');
 });
 
-test('when a person stops the application, the agent stops too', async () => {
+test('cancel_task stops the agent that works on the task', async () => {
   const stopped = Promise.withResolvers<void>();
-  const begun = Promise.withResolvers<void>();
   await hub.work('patient', (_task, { signal }) => {
     signal.addEventListener('abort', () => stopped.resolve());
-    begun.resolve();
     return stopped.promise;
   });
+  const id = (await call('ask_agent', { agent: 'patient', task: 'wait' })).split(' ')[1]!;
+  await until(async () => (await hub.getTask({ mailbox: 'patient', id }))?.state === 'running');
+  expect(await call('cancel_task', { task_id: id })).toBe(`Task ${id} is cancelled.`);
+  await stopped.promise;
+  expect(await finished('get_result', { task_id: id })).toMatch(/^error: .*has been cancelled/);
+});
+
+test('a cancelled call leaves its task running, and both list_tasks and a retry lead to the result', async () => {
+  const patient = await started('--wait', '1m');
+  const gate = Promise.withResolvers<void>();
+  let runs = 0;
+  await hub.work('slow', async () => {
+    const run = ++runs;
+    await gate.promise;
+    return `run ${run}`;
+  });
+  const question = { agent: 'slow', task: 'think' };
   const stop = new AbortController();
-  const asked = call('ask_agent', { agent: 'patient', task: 'wait' }, { signal: stop.signal });
-  await begun.promise;
+  const asked = call('ask_agent', question, { signal: stop.signal }, patient);
+  await until(() => runs === 1);
+  const id = await idOfTaskFor('slow');
   stop.abort();
   await expect(asked).rejects.toThrow();
-  await stopped.promise;
+  expect(await call('list_tasks', { agent: 'slow' }, {}, patient)).toContain(`${id} for slow: running`);
+  gate.resolve();
+  const listed = (): Promise<string> => call('list_tasks', { agent: 'slow' }, {}, patient);
+  await until(async () => (await listed()) === `${id} for slow: ended, get_result has the result`);
+  expect(await call('ask_agent', question, {}, patient)).toBe('run 1');
+  expect(await call('ask_agent', question, {}, patient)).toBe('run 2');
+  await patient.close();
+});
+
+test('get_result gives the outcome of tasks that another server process has published', async () => {
+  const gate = Promise.withResolvers<void>();
+  await hub.work('type:later', async (task, context) => {
+    context.progress(30, 'waiting');
+    await gate.promise;
+    if (task.text() === 'bad') throw new PermanentError('no way');
+    return 'kept';
+  });
+  const former = await started('--wait', '0');
+  const ask = async (task: string): Promise<string> => {
+    const id = (await call('ask_agent', { agent: 'type:later', task }, {}, former)).split(' ')[1]!;
+    await until(async () => (await hub.getTask({ mailbox: 'type:later', id })) !== undefined);
+    return id;
+  };
+  const [good, bad] = [await ask('good'), await ask('bad')];
+  await former.close();
+  await until(async () => (await call('get_result', { task_id: good })).includes('It is at 30 %: waiting'));
+  gate.resolve();
+  expect(await finished('get_result', { task_id: good })).toBe('kept');
+  expect(await finished('get_result', { task_id: good })).toBe('kept');
+  expect(await finished('get_result', { task_id: bad })).toMatch(/^error: .*no way$/);
+  expect(await call('list_tasks', { agent: 'type:later', state: 'succeeded' })).toContain(good);
+});
+
+test('get_result says why there is no result for an unknown task, or for one whose result was not kept', async () => {
+  await hub.work('forgetful', () => 'gone');
+  await hub.request({ to: 'forgetful', id: 'once' });
+  expect(await finished('get_result', { task_id: 'once' })).toMatch(/^error: .*no unfinished task once/);
+  expect(await finished('get_result', { task_id: 'once', agent: 'forgetful' })).toMatch(
+    /^error: task once has ended \(succeeded\).*not kept/,
+  );
+  expect(await finished('get_result', { task_id: 'never', agent: 'forgetful' })).toMatch(
+    /^error: the broker knows no task never/,
+  );
+});
+
+test('the server starts without a broker, and works once the broker is up', async () => {
+  const data = join(dir, 'late');
+  const first = await ServeProcess.start(data);
+  await first.end('SIGKILL');
+  const early = await started('--broker', first.grpc);
+  expect(await call('list_agents', {}, {}, early)).toMatch(/^error: no broker at /);
+  const second = await ServeProcess.start(data, ['--grpc-port', first.grpc.split(':')[1]!]);
+  await until(async () => (await call('list_agents', {}, {}, early)).startsWith('No agents are connected'));
+  await early.close();
+  await second.end('SIGKILL');
+});
+
+test('an object or an array as the task reaches the agent as JSON', async () => {
+  await hub.work('mirror', (task) => `${task.contentType} ${task.text()}`);
+  const ask = (task: unknown): Promise<string> => finished('ask_agent', { agent: 'mirror', task });
+  expect(await ask({ city: 'Köln', days: [1, 2] })).toBe('application/json {"city":"Köln","days":[1,2]}');
+  expect(await ask(['a', {}])).toBe('application/json ["a",{}]');
+  expect(await ask('{"a":1}')).toBe('text/plain {"a":1}');
+});
+
+test.each([
+  ['that the broker keeps', 20_000],
+  ['that is too large for the broker to keep', 400_000],
+])('a long result %s is truncated, and can be read in full with get_result', async (_kind, repeats) => {
+  const whole = 'aé€😀'.repeat(repeats);
+  await hub.work(`verbose-${repeats}`, () => whole);
+  const pages: string[] = [];
+  let answer = await finished('ask_agent', { agent: `verbose-${repeats}`, task: 'tell all' });
+  for (;;) {
+    const [page = '', note] = answer.split(',[Truncated: ');
+    expect(Buffer.byteLength(page)).toBeLessThanOrEqual(40_000);
+    pages.push(page);
+    if (note === undefined) break;
+    answer = await call('get_result', JSON.parse(/{.*}/.exec(note)![0]) as Record<string, unknown>);
+  }
+  expect(pages.join('') === whole).toBe(true);
 });
 
 test.each(['1s', '1m'])(

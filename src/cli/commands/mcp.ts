@@ -1,7 +1,9 @@
-import { once } from 'node:events';
 import type { Command } from 'commander';
+import type { Hub } from '../../client/index.ts';
+import { messageOf, retryable } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
 import { durationOption, examples } from '../options.ts';
+import { warn } from '../output.ts';
 
 interface Flags {
   readonly agent?: string;
@@ -14,9 +16,9 @@ export function addMcp(program: Command, cli: Cli): void {
     .command('mcp')
     .summary('Let a model give tasks to agents, over MCP')
     .description(
-      'Serve the Model Context Protocol on standard input and output, for applications that run such servers. Their model can then list the agents and their tasks, give them new ones, once or every day, and get the results.',
+      'Serve the Model Context Protocol on standard input and output, for applications that run such servers. Their model can then list the agents and their tasks, give them new ones, once or every day, and get the results. The server also starts while the broker is down.',
     )
-    .option('--agent <id>', 'keep results for this agent if the application ends before they come')
+    .option('--agent <id>', 'name of the requester of the tasks (default: a new one)')
     .addOption(
       durationOption(
         '--wait',
@@ -28,23 +30,50 @@ export function addMcp(program: Command, cli: Cli): void {
       'after',
       examples(['agenthub mcp --broker localhost:50051', 'what an application has to run']),
     )
-    .action(async ({ agent, wait }: Flags) => {
-      const { terminal, clock, version } = cli;
-      using interruption = terminal.untilInterrupted();
-      await using hub = await cli.connect(command, agent);
-      if (interruption.signal.aborted) return;
-      const left = new AbortController();
-      const ended = once(left.signal, 'abort');
-      interruption.signal.addEventListener('abort', () => left.abort());
-      // Before the transport hears of it, which then aborts all calls.
-      terminal.stdin.once('close', () => left.abort());
-      terminal.stdin.once('end', () => left.abort());
-      const { mcpServer } = await import('../mcp.ts');
-      const { serveStdio, StdioServerTransport } = await import('@modelcontextprotocol/server/stdio');
-      const transport = new StdioServerTransport(terminal.stdin, terminal.stdout);
-      const options = { hub, clock, version, waitMs: wait, left: left.signal };
-      const served = serveStdio(() => mcpServer(options), { transport });
-      await ended;
-      await served.close();
-    });
+    .action((flags: Flags) => serve(cli, command, flags));
+}
+
+async function serve(cli: Cli, command: Command, { agent, wait: waitMs }: Flags): Promise<void> {
+  const { terminal, clock, version } = cli;
+  using interruption = terminal.untilInterrupted();
+  const { promise: ended, resolve: end, reject: fail } = Promise.withResolvers<void>();
+  ended.catch(() => {});
+  interruption.signal.addEventListener('abort', () => end());
+  terminal.stdin.once('close', end).once('end', end);
+  await using connection = new LazyConnection(() => cli.connect(command, agent));
+  // A wrong option or token ends the server. A broker that is down may be up by the first tool call.
+  connection.get().catch((error: unknown) => {
+    if (retryable(error)) warn(terminal.stderr, `${messageOf(error)}. Each tool call tries again`);
+    else fail(error);
+  });
+  const { mcpServer } = await import('../mcp.ts');
+  const { McpTasks } = await import('../mcp-tasks.ts');
+  const { serveStdio, StdioServerTransport } = await import('@modelcontextprotocol/server/stdio');
+  const transport = new StdioServerTransport(terminal.stdin, terminal.stdout);
+  const options = { connection: () => connection.get(), tasks: new McpTasks(clock), clock, version, waitMs };
+  const served = serveStdio(() => mcpServer(options), { transport });
+  await ended.finally(() => served.close());
+}
+
+/** Connects on demand, and again if the last attempt has failed or the broker has ended the session. */
+class LazyConnection implements AsyncDisposable {
+  private readonly connect: () => Promise<Hub>;
+  private hub: Hub | undefined;
+  private attempt: Promise<Hub> | undefined;
+
+  constructor(connect: () => Promise<Hub>) {
+    this.connect = connect;
+  }
+
+  async get(): Promise<Hub> {
+    if (this.hub !== undefined && this.hub.state !== 'closed') return this.hub;
+    this.attempt ??= this.connect().finally(() => (this.attempt = undefined));
+    return (this.hub = await this.attempt);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    // An attempt in progress does not delay the exit.
+    this.attempt?.then((hub) => hub.close()).catch(() => {});
+    await this.hub?.close();
+  }
 }

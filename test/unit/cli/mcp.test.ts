@@ -1,14 +1,16 @@
 import { expect, test } from '@jest/globals';
 import { Client, InMemoryTransport } from '@modelcontextprotocol/client';
 import { mcpServer } from '../../../src/cli/mcp.ts';
+import { McpTasks } from '../../../src/cli/mcp-tasks.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { FakeBroker } from '../../support/fake-broker.ts';
 
 test('a model is told in time how to get its result later, also while there is no connection', async () => {
   const broker = new FakeBroker();
   const hub = await broker.connected();
-  const { signal: left } = new AbortController();
-  const server = mcpServer({ hub, clock: broker.clock, version: '1', waitMs: 45_000, left });
+  const { clock } = broker;
+  const connection = () => Promise.resolve(hub);
+  const server = mcpServer({ connection, tasks: new McpTasks(clock), clock, version: '1', waitMs: 45_000 });
   const [near, far] = InMemoryTransport.createLinkedPair();
   const app = new Client({ name: 'test', version: '1' });
   await Promise.all([server.connect(far), app.connect(near)]);
