@@ -10,7 +10,7 @@ import type { Hub } from '../src/client/index.ts';
 import { connect } from '../src/client/index.ts';
 import { createBars } from './crew/bars.ts';
 import { startBroker } from './crew/broker.ts';
-import { readTexts } from './crew/corpus.ts';
+import { readTexts, skippedFiles } from './crew/corpus.ts';
 import type { Passage } from './crew/passages.ts';
 import { passagesOf } from './crew/passages.ts';
 import { run, say } from './crew/program.ts';
@@ -24,7 +24,9 @@ const SHOWN = 3;
 const TIMEOUT_MS = 10 * 60_000;
 
 async function main(python = 'python3', question = '', folder?: string): Promise<void> {
-  const { texts } = await readTexts(folder);
+  const corpus = await readTexts(folder);
+  const { texts } = corpus;
+  process.stdout.write(skippedFiles(corpus));
   // Nobody waits any more for what an interrupted run has left.
   rmSync(DATA, { recursive: true, force: true });
   const broker = await startBroker(DATA);

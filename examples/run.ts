@@ -8,7 +8,7 @@ import { connect } from '../src/client/index.ts';
 import { createBars } from './crew/bars.ts';
 import { startBroker } from './crew/broker.ts';
 import type { Corpus } from './crew/corpus.ts';
-import { readTexts } from './crew/corpus.ts';
+import { readTexts, skippedFiles } from './crew/corpus.ts';
 import { counts, lookUp, processAll } from './crew/editor.ts';
 import { startLibrarian } from './crew/librarian.ts';
 import { run, say } from './crew/program.ts';
@@ -20,6 +20,7 @@ const SUMMARIZERS = 3;
 
 async function main(input: string | undefined): Promise<void> {
   const corpus = await readTexts(input);
+  process.stdout.write(skippedFiles(corpus));
   mkdirSync(DATA, { recursive: true });
   const broker = await startBroker(DATA);
   say(`A broker is at ${broker.address}; what it accepts is ${broker.durability} in ${DATA}.`);
@@ -30,7 +31,7 @@ async function main(input: string | undefined): Promise<void> {
   }
 }
 
-async function work(address: string, { texts, skipped }: Corpus): Promise<void> {
+async function work(address: string, { texts }: Corpus): Promise<void> {
   // Three connections for three parties, which could as well be three programs on three machines.
   await using summarizers = await connect({ address, client: 'example-summarizers' });
   await using library = await connect({ address, client: 'example-library' });
@@ -40,9 +41,7 @@ async function work(address: string, { texts, skipped }: Corpus): Promise<void> 
   }
   await startLibrarian(library);
   say(`${SUMMARIZERS} agents compete for the capability "summarize"; one is known by its name, "librarian".`);
-  say(
-    `The agent "editor" sends both of them ${texts.length} texts${skipped === 0 ? '' : ` (skipped ${skipped} files: binary, empty or larger than 1 MiB)`}.\n`,
-  );
+  say(`The agent "editor" sends both of them ${texts.length} texts.\n`);
 
   const began = performance.now();
   const rows = await processAll(editor, texts, createBars(process.stdout));

@@ -1,4 +1,5 @@
 import { MultiBar } from 'cli-progress';
+import { singleLine } from './program.ts';
 
 /** Progress bars for several pieces of work. */
 export interface Bars {
@@ -33,8 +34,8 @@ function terminalBars(stream: NodeJS.WriteStream): Bars {
     add(name, total) {
       const bar = bars.create(total, 0, { name: name.padEnd(10), note: '' });
       return {
-        step: (note) => bar.increment(1, { note }),
-        note: (note) => bar.update({ note }),
+        step: (note) => bar.increment(1, { note: singleLine(note) }),
+        note: (note) => bar.update({ note: singleLine(note) }),
       };
     },
     stop: () => bars.stop(),

@@ -1,6 +1,8 @@
-import { readdir, readFile, stat } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
+import { homedir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
-import { Complaint } from './program.ts';
+import { Complaint, singleLine } from './program.ts';
+import { readTextFile } from './text-file.ts';
 
 /** A text for the agents. */
 export interface Text {
@@ -9,51 +11,61 @@ export interface Text {
   readonly content: string;
 }
 
-/** The texts that were found, and how many files were skipped. */
+/** The texts that were found, and the files that were skipped. */
 export interface Corpus {
   readonly texts: readonly Text[];
-  /** Number of files that are binary, empty or too large. */
-  readonly skipped: number;
+  /** For each file that can't be read as a text, its path and the reason. */
+  readonly skipped: readonly string[];
 }
 
 const ROOT = dirname(dirname(import.meta.dirname));
 const OWN_TEXTS = ['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'CHANGELOG.md', 'docs'];
 const ANOTHER = 'Name one with texts: INPUT=path/to/texts';
-/** Larger files are hardly meant for people to read. */
-const MAX_BYTES = 1024 * 1024;
+/** How many skipped files are named. */
+const NAMED = 20;
 /** Text files that are not meant for reading. */
 const DRAWN = /\.(svg|map|lock)$/i;
 const IGNORED = new Set(['node_modules', 'dist', 'coverage', 'agenthub-data']);
 
 /** Reads the texts in a folder, or the documents of this project. @throws Complaint if there are none. */
-export async function readTexts(folder: string | undefined): Promise<Corpus> {
-  if (folder === undefined) {
+export async function readTexts(input: string | undefined): Promise<Corpus> {
+  if (input === undefined) {
     const own = await readCorpus(
       OWN_TEXTS.map((name) => join(ROOT, name)),
       ROOT,
     );
     // Only those for people, without the figures beside them.
-    return { texts: own.texts.filter(({ file }) => file.endsWith('.md')), skipped: 0 };
+    return { texts: own.texts.filter(({ file }) => file.endsWith('.md')), skipped: [] };
   }
+  // Only some shells expand the tilde in `make run INPUT=~/notes`.
+  const folder = input.replace(/^~(?=\/|$)/, homedir);
   const found = await stat(folder).catch(() => undefined);
   if (found === undefined) throw new Complaint(`There is no folder ${resolve(folder)}. ${ANOTHER}`);
   if (!found.isDirectory())
     throw new Complaint(`${resolve(folder)} is a file. Name the folder it is in: INPUT=path/to/texts`);
   const corpus = await readCorpus([folder], folder);
   if (corpus.texts.length > 0) return corpus;
-  const why = corpus.skipped === 0 ? '' : `: ${corpus.skipped} files are binary, empty or huge`;
-  throw new Complaint(`There are no texts in ${resolve(folder)}${why}. ${ANOTHER}`);
+  throw new Complaint(`${skippedFiles(corpus)}There are no texts in ${resolve(folder)}. ${ANOTHER}`);
+}
+
+/** A line for each skipped file; empty if there are none. */
+export function skippedFiles({ skipped }: Corpus): string {
+  const more = skipped.length > NAMED ? [`${skipped.length - NAMED} more files`] : [];
+  return [...skipped.slice(0, NAMED), ...more].map((file) => `Skipped ${file}.\n`).join('');
 }
 
 /** Reads the texts in `places`, which are files or folders. Their paths are relative to `base`. */
 async function readCorpus(places: readonly string[], base: string): Promise<Corpus> {
   const texts: Text[] = [];
-  let skipped = 0;
+  const skipped: string[] = [];
   for (const place of places) {
     for (const path of await filesIn(place)) {
-      const content = await readText(path);
-      if (content === undefined) skipped++;
-      else texts.push({ file: relative(base, path), content });
+      const file = relative(base, path);
+      try {
+        texts.push({ file, content: await readTextFile(path) });
+      } catch (error) {
+        skipped.push(singleLine(`${file}: ${(error as Error).message}`));
+      }
     }
   }
   return { texts, skipped };
@@ -72,16 +84,4 @@ async function filesIn(place: string): Promise<string[]> {
     else if (entry.isFile() && !DRAWN.test(entry.name)) inside.push(path);
   }
   return inside;
-}
-
-async function readText(path: string): Promise<string | undefined> {
-  const { size } = await stat(path);
-  if (size === 0 || size > MAX_BYTES) return undefined;
-  const bytes = await readFile(path);
-  if (bytes.includes(0)) return undefined;
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
-  } catch {
-    return undefined;
-  }
 }

@@ -1,5 +1,6 @@
 import Table from 'cli-table3';
 import type { Card } from './librarian.ts';
+import { singleLine } from './program.ts';
 
 /** The answers for one text. */
 export interface Row {
@@ -30,10 +31,9 @@ export function tableOf(rows: readonly Row[], columns: number): string {
   });
   for (const { file, summary, by, card, summaryMs, cardMs } of rows.slice(0, ROWS)) {
     const short = summary.length > SUMMARY ? `${summary.slice(0, SUMMARY)}…` : summary;
-    // Control characters in a text must not reach the terminal.
-    const said = short.replaceAll(/\p{Cc}+/gu, ' ');
+    const said = singleLine(short);
     table.push([
-      file,
+      singleLine(file),
       by === '' ? said : `${said} (${by})`,
       card?.terms.join(', ') ?? '',
       `${card?.words ?? ''}`,

@@ -18,19 +18,25 @@ describe('make run, on a folder of texts,', () => {
       'The landlord has the stairs swept once a week, at his own expense.',
     );
     writeFileSync(join(folder, 'cat.txt'), 'Our cat sleeps on the sofa most of the day, and hunts at night.');
+    const windows = '\uFEFFThe caf\u00e9 opens at seven and closes at noon.\r\n';
+    writeFileSync(join(folder, 'wide\u001b]0;title\u0007.txt'), Buffer.from(windows, 'utf16le'));
+    writeFileSync(join(folder, 'old\u001b[2J.txt'), Buffer.from('Menu\r\nCaf\u00e9', 'latin1'));
   });
   afterAll(() => rmSync(folder, { recursive: true }));
 
-  test('summarizes each of them', async () => {
+  test('summarizes each text, names the files that it skips, and prints no escape codes', async () => {
     const { stdout } = await example(folder);
     expect(stdout).toContain('Our cat sleeps on the sofa');
-    expect(stdout).toContain('5 tasks accepted, 5 completed, 0 failed');
+    expect(stdout).toContain('7 tasks accepted, 7 completed, 0 failed');
+    expect(stdout).toContain('The café opens at seven');
+    expect(stdout).toContain('Skipped old [2J.txt: line 2 is not UTF-8');
+    expect(stdout.replaceAll('\n', '')).not.toMatch(/\p{Cc}/u);
   });
 
   test('says what is wrong with the folder', async () => {
-    await expect(example(join(folder, 'none'))).rejects.toMatchObject({
+    await expect(example(join(folder, '\u001b[2Jnone'))).rejects.toMatchObject({
       code: 2,
-      stderr: expect.stringMatching(/^There is no folder .*none\. .*INPUT=.*\n$/),
+      stderr: expect.stringMatching(/^There is no folder .*\/ \[2Jnone\. .*INPUT=.*\n$/),
     });
   });
 });
