@@ -1,7 +1,7 @@
 import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '@grpc/grpc-js';
-import { Metadata } from '@grpc/grpc-js';
+import { connectivityState, Metadata } from '@grpc/grpc-js';
 import type { TlsOptions } from '../client/dial.ts';
 import { callOnce, dial } from '../client/dial.ts';
 import type { UnaryMethod } from '../client/link.ts';
@@ -10,8 +10,9 @@ import type { Clock } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
 
-/** Address of a broker, and credentials for it. */
+/** Addresses of the brokers of one cluster, and credentials for them. */
 export interface Target {
+  /** One gRPC target, or several separated by commas. */
   readonly address: string;
   readonly token: string | undefined;
   readonly namespace?: string | undefined;
@@ -19,22 +20,31 @@ export interface Target {
 }
 
 const TIMEOUT_MS = 30_000;
+/** How long to try one of several addresses, in milliseconds. */
+const CONNECT_MS = 3_000;
 
-/** Calls a broker without a session. So it also works while the broker starts or drains, when it opens none. */
+/**
+ * Calls a broker without a session. So it also works while the broker starts or drains, when it opens none. Of several
+ * brokers it calls the first that is reachable, and stays with that broker as long as it is.
+ */
 export class Caller implements Disposable {
   private readonly target: Target;
   private readonly clock: Clock;
-  private readonly client: Client;
+  private readonly clients: readonly Client[];
+  private current: Client;
   private readonly metadata = new Metadata();
 
   constructor(target: Target, clock: Clock) {
     const { address, token, namespace, tls } = target;
     this.target = target;
     this.clock = clock;
-    this.client = dial(address, tls, {
-      'grpc.max_receive_message_length': -1,
-      'grpc.max_reconnect_backoff_ms': 2000,
-    });
+    this.clients = address.split(',').map((one) =>
+      dial(one, tls, {
+        'grpc.max_receive_message_length': -1,
+        'grpc.max_reconnect_backoff_ms': 2000,
+      }),
+    );
+    this.current = this.clients[0]!;
     if (token !== undefined) this.metadata.set('authorization', `Bearer ${token}`);
     if (namespace !== undefined) this.metadata.set('agenthub-namespace', namespace);
   }
@@ -44,17 +54,27 @@ export class Caller implements Disposable {
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,
   ): Promise<MessageShape<O>> {
+    if (this.clients.length > 1) await this.selectClient();
     const deadline = this.clock.now() + TIMEOUT_MS;
     const message = create(method.input, request);
     try {
-      return await callOnce(this.client, method, message, this.metadata, deadline);
+      return await callOnce(this.current, method, message, this.metadata, deadline);
     } catch (error) {
       throw this.explain(toHubError(error));
     }
   }
 
   [Symbol.dispose](): void {
-    this.client.close();
+    for (const client of this.clients) client.close();
+  }
+
+  /** Connects before the call, because a call that has failed may have had its effect, and can't be sent elsewhere. */
+  private async selectClient(): Promise<void> {
+    for (const client of new Set([this.current, ...this.clients])) {
+      if (!(await connects(client, this.clock.now() + CONNECT_MS))) continue;
+      this.current = client;
+      return;
+    }
   }
 
   private explain(error: HubError): HubError {
@@ -63,5 +83,17 @@ export class Caller implements Disposable {
         error.message,
       );
     return reached ? error : unreachable(this.target.address, error);
+  }
+}
+
+/** Whether the client is connected by the deadline. Unlike `waitForReady`, this gives up at the first failure. */
+async function connects(client: Client, deadline: number): Promise<boolean> {
+  const channel = client.getChannel();
+  for (;;) {
+    const state = channel.getConnectivityState(true);
+    if (state === connectivityState.READY) return true;
+    if (state === connectivityState.TRANSIENT_FAILURE || state === connectivityState.SHUTDOWN) return false;
+    const timeout = await new Promise((resolve) => channel.watchConnectivityState(state, deadline, resolve));
+    if (timeout !== undefined) return false;
   }
 }

@@ -1,21 +1,22 @@
 import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import type { Hub, TlsOptions } from '../client/index.ts';
+import { brokerTargets } from '../config/broker-targets.ts';
 import type { LoadedConfig } from '../config/load.ts';
 import { loadConfig } from '../config/load.ts';
 import type { Config } from '../config/schema.ts';
 import { withoutBroker } from '../core/pools.ts';
 import type { Clock } from '../std/clock.ts';
-import { HubError } from '../std/errors.ts';
+import { HubError, messageOf } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { silent } from '../std/logger.ts';
+import { pemIn, textIn } from '../std/text.ts';
 import type { Target } from './caller.ts';
 import type { Breaker } from './bench/breaker.ts';
 import { Caller } from './caller.ts';
 import { createLogger } from './logger.ts';
-import { Output, printable } from './output.ts';
+import { Output, warn } from './output.ts';
 import type { Screen, Terminal } from './terminal.ts';
-import { colorsOf } from './terminal.ts';
 
 /** Options that all commands accept. */
 export interface GlobalFlags {
@@ -38,7 +39,7 @@ export class Cli {
   readonly terminal: Terminal;
   readonly clock: Clock;
   readonly version: string;
-  private readonly missed = new Set<string>();
+  private readonly warned = new Set<string>();
 
   constructor(terminal: Terminal, clock: Clock, version: string) {
     this.terminal = terminal;
@@ -51,12 +52,22 @@ export class Cli {
     return new Output(this.terminal.stdout, globalFlags(command).output === 'json');
   }
 
-  /** Loads the configuration, with `flags` in addition to the global ones. */
-  load(command: Command, flags: Readonly<Record<string, unknown>> = {}): LoadedConfig {
+  /**
+   * Loads the configuration, with `flags` in addition to the global ones.
+   *
+   * @param only the sections or keys that a client command needs; other variables, even unknown ones, don't stop it
+   */
+  load(
+    command: Command,
+    flags: Readonly<Record<string, unknown>> = {},
+    only?: readonly string[],
+  ): LoadedConfig {
     const { config: file, ...given } = globalFlags(command);
     const { broker, token, tokenFile, namespace, tls, caFile, certFile, keyFile, serverName } = given;
     const client = { broker, token, tokenFile, namespace, tls, caFile, certFile, keyFile, serverName };
-    return loadConfig({ file, env: this.terminal.env, flags: { ...client, ...flags } });
+    const loaded = loadConfig({ file, env: this.terminal.env, flags: { ...client, ...flags }, only });
+    for (const warning of loaded.warnings) this.warnOnce(warning);
+    return loaded;
   }
 
   /** Opens a session with the configured broker, to publish and to work. */
@@ -73,6 +84,8 @@ export class Cli {
     };
     return connect({
       address: through ?? address,
+      // The configuration has already read the environment, and flags override it.
+      env: {},
       agent,
       client: `agenthub-cli/${this.version}`,
       connectTimeoutMs: CONNECT_MS,
@@ -88,29 +101,40 @@ export class Cli {
     return new Caller(this.target(command), this.clock);
   }
 
+  /** The address of the one broker that `action` is for. @throws HubError `invalid` if several are configured. */
+  singleAddress(command: Command, action: string): string {
+    const { address } = this.target(command);
+    if (!address.includes(',')) return address;
+    throw new HubError('invalid', `${action} needs a single broker in --broker, not ${address}`, {
+      field: '--broker',
+    });
+  }
+
   /** Warns, once for each pool, that its contents are missing in the output. */
   miss(pools: readonly string[]): void {
-    for (const pool of pools) {
-      if (this.missed.has(pool)) continue;
-      this.missed.add(pool);
-      warnings(this.terminal.stderr).warn({}, `${withoutBroker(pool)}. What it holds is not shown`);
-    }
+    for (const pool of pools) this.warnOnce(`${withoutBroker(pool)}. What it holds is not shown`);
   }
 
   /** Starts a proxy to the broker that can break connections. */
   async breaker(command: Command): Promise<Breaker> {
-    const { host, port } = this.load(command).config.client;
+    this.singleAddress(command, '--kill-connection-every');
+    const { host, port } = this.load(command, {}, CLIENT).config.client;
     const { Breaker: Loaded } = await import('./bench/breaker.ts');
     return Loaded.start(host, port);
   }
 
   private target(command: Command): Target {
-    const { client } = this.load(command).config;
-    const { host, port, tokenFile, namespace } = client;
-    const address = `${host.includes(':') ? `[${host}]` : host}:${port}`;
+    const loaded = this.load(command, {}, CLIENT);
+    const { client } = loaded.config;
+    const { tokenFile, namespace } = client;
     const token =
-      tokenFile === undefined ? client.token : read(tokenFile, 'the token', '--token-file').toString().trim();
-    return { address, token, namespace, tls: tlsOf(client) };
+      tokenFile === undefined ? client.token : read(tokenFile, 'the token', '--token-file', tokenIn);
+    return { address: brokerTargets(loaded).join(','), token, namespace, tls: tlsOf(client) };
+  }
+
+  private warnOnce(message: string): void {
+    if (!this.warned.has(message)) warn(this.terminal.stderr, message);
+    this.warned.add(message);
   }
 
   private debugLogger(): Logger {
@@ -119,15 +143,17 @@ export class Cli {
   }
 }
 
+const CLIENT = ['client'];
+
 /** Short, because a person waits. A running broker answers much sooner. */
 const CONNECT_MS = 3_000;
 
 /** Prints warnings about the connection. Commands report the state of tasks themselves. */
 function warnings(screen: Screen): Logger {
-  const warn = (fields: object, message: string): void => {
-    if (!('task' in fields)) screen.write(`${colorsOf(screen).yellow('warning:')} ${printable(message)}\n`);
+  const print = (fields: object, message: string): void => {
+    if (!('task' in fields)) warn(screen, message);
   };
-  return { ...silent, warn, error: warn };
+  return { ...silent, warn: print, error: print };
 }
 
 /** The global options, given to the command or to one of its parents. */
@@ -142,19 +168,26 @@ function named(tls: TlsOptions, address: string): TlsOptions {
 
 function tlsOf({ tls, caFile, certFile, keyFile, serverName }: Config['client']): TlsOptions | undefined {
   const options = {
-    ...(caFile === undefined ? {} : { ca: read(caFile, 'the authorities', '--ca-file') }),
-    ...(certFile === undefined ? {} : { cert: read(certFile, 'the certificate', '--cert-file') }),
-    ...(keyFile === undefined ? {} : { key: read(keyFile, 'the private key', '--key-file') }),
+    ...(caFile === undefined ? {} : { ca: read(caFile, 'the authorities', '--ca-file', pemIn) }),
+    ...(certFile === undefined ? {} : { cert: read(certFile, 'the certificate', '--cert-file', pemIn) }),
+    ...(keyFile === undefined ? {} : { key: read(keyFile, 'the private key', '--key-file', pemIn) }),
     ...(serverName === undefined ? {} : { serverName }),
   };
   return tls || Object.keys(options).length > 0 ? options : undefined;
 }
 
-function read(path: string, what: string, field: string): Buffer {
+/** The error does not quote the content, which is secret. */
+function tokenIn(bytes: Uint8Array): string {
+  const token = textIn(bytes).trim();
+  if (/^[ -~]*$/.test(token)) return token;
+  throw new HubError('invalid', 'the file must contain only the token: one line of ASCII characters');
+}
+
+function read(path: string, what: string, field: string, decode: (bytes: Uint8Array) => string): string {
   try {
-    return readFileSync(path);
+    return decode(readFileSync(path));
   } catch (error) {
-    throw new HubError('invalid', `${what} in ${path} can't be read: ${String(error)}`, {
+    throw new HubError('invalid', `${what} in ${path} can't be read: ${messageOf(error)}`, {
       field,
       cause: error,
     });

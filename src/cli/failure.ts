@@ -1,7 +1,7 @@
 import { CommanderError } from 'commander';
 import { TaskFailedError } from '../client/failures.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
-import { printable } from './output.ts';
+import { note, printable, printableJson } from './output.ts';
 import type { Screen } from './terminal.ts';
 import { colorsOf } from './terminal.ts';
 
@@ -34,14 +34,14 @@ export function report(
 ): void {
   const message = messageOf(error);
   if (message === '') return;
-  if (json) screen.write(`${JSON.stringify({ error: { ...facts(error), message } })}\n`);
+  if (json) note(screen, printableJson(JSON.stringify({ error: { ...facts(error), message } })));
   else {
     const { red, dim } = colorsOf(screen);
     screen.write(`${red('error:')} ${printable(message)}\n`);
     const hint = hintOf(error);
-    if (hint !== '') screen.write(`${dim('hint:')} ${hint}\n`);
+    if (hint !== '') screen.write(`${dim('hint:')} ${printable(hint)}\n`);
   }
-  if (debug && error instanceof Error) screen.write(`${stackOf(error)}\n`);
+  if (debug && error instanceof Error) note(screen, stackOf(error));
 }
 
 /** The message of an error; empty if it has already been printed. */

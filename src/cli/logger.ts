@@ -2,7 +2,7 @@ import { pino, stdSerializers, stdTimeFunctions } from 'pino';
 import type { Config } from '../config/schema.ts';
 import type { LogFields, Logger, LogLevel, LogThreshold } from '../std/logger.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
-import { printable } from './output.ts';
+import { printable, printableJson } from './output.ts';
 import type { Colors, Screen } from './terminal.ts';
 import { colorsOf } from './terminal.ts';
 
@@ -34,7 +34,8 @@ export function createLogger(
     serializers: { error: stdSerializers.err },
   };
   const colors = colorsOf(screen);
-  const write = (line: string): void => void screen.write(pretty ? prettyLine(line, colors) : line);
+  const write = (line: string): void =>
+    void screen.write(pretty ? prettyLine(line, colors) : printableJson(line));
   return above(threshold, pino(options, { write }));
 }
 
@@ -58,7 +59,7 @@ function prettyLine(line: string, colors: Colors): string {
   const event = JSON.parse(line) as Record<string, unknown>;
   const time = String(event['time']).slice(11, 23);
   const fields = Object.entries(event).filter(([name]) => !COMMON.has(name));
-  const shown = fields.map(([name, value]) => colors.dim(`${name}=${text(value)}`));
+  const shown = fields.map(([name, value]) => colors.dim(`${lineOf(name)}=${text(value)}`));
   const [color, level] = LEVELS[String(event['level'])] ?? ['red', 'fatal'];
   return `${[colors.dim(time), colors[color](level), lineOf(String(event['msg'])), ...shown].join(' ')}\n`;
 }
@@ -66,7 +67,7 @@ function prettyLine(line: string, colors: Colors): string {
 function text(value: unknown): string {
   if (typeof value === 'string') return lineOf(value);
   const message = typeof value === 'object' && value !== null && 'message' in value ? value.message : value;
-  return typeof message === 'string' ? lineOf(message) : JSON.stringify(message);
+  return lineOf(typeof message === 'string' ? message : JSON.stringify(message));
 }
 
 /** Text from clients may be included. It must not look like another event. */

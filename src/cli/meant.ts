@@ -4,6 +4,7 @@ import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import type { TaskQuery } from '../client/index.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
+import { note } from './output.ts';
 import { listTasks } from './tasks.ts';
 
 /** Calls a broker, with or without a session. */
@@ -38,7 +39,7 @@ export async function hintAtCapability(
   const capability = capabilityMailbox(agent);
   try {
     for await (const _ of listTasks(cli, broker, { ...query, mailbox: capability, pageSize: 1 })) {
-      cli.terminal.stderr.write(`hint: there are some at ${capability}\n`);
+      note(cli.terminal.stderr, `hint: there are some at ${capability}`);
       return;
     }
   } catch {

@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import type { Argument, Command } from 'commander';
 import { InvalidArgumentError, Option } from 'commander';
 import { HubError } from '../std/errors.ts';
 import type { ConfigKey } from '../config/keys.ts';
@@ -30,7 +30,8 @@ const span = { ...duration(0, YEAR_MS), hint: 'such as 500ms, 30s, 1h30m or 7d' 
  * seconds.
  */
 function aDuration(input: string): number {
-  if (/^\d*[1-9]\d*$/.test(input)) throw new InvalidArgumentError(`Say ${input}s or ${input}ms.`);
+  const bare = input.trim();
+  if (Number(bare.replaceAll('_', '')) > 0) throw new InvalidArgumentError(`Say ${bare}s or ${bare}ms.`);
   return as(span)(input);
 }
 
@@ -39,6 +40,17 @@ export function durationOption(flag: string, description: string, fallback?: str
   const value = fallback === undefined ? '<time, like 30s>' : '<duration>';
   const option = new Option(`${flag} ${value}`, description).argParser(aDuration);
   return fallback === undefined ? option : option.default(aDuration(fallback), fallback);
+}
+
+/** Restricts an option or an argument to `words`, which can be typed in any case. */
+export function withChoices<T extends Option | Argument>(target: T, words: readonly string[]): T {
+  target.choices(words);
+  const parseExact = target.parseArg!;
+  target.argParser((input, previous: unknown) => {
+    const typed = input.trim().toLowerCase();
+    return parseExact(words.find((word) => word.toLowerCase() === typed) ?? input, previous);
+  });
+  return target;
 }
 
 /** Parses a size to bytes. */

@@ -1,37 +1,58 @@
-import type { Interface } from 'node:readline/promises';
-import { createInterface } from 'node:readline/promises';
 import { RetryLater } from '../client/failures.ts';
 import type { ReceivedTask, TaskContext } from '../client/index.ts';
-import { printable } from './output.ts';
+import type { Line } from './line-decoder.ts';
+import { LineDecoder } from './line-decoder.ts';
+import { note, warn } from './output.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Somebody at the terminal who does tasks by hand: sees each payload, and types the result. */
 export class Person implements Disposable {
   private readonly terminal: Terminal;
-  private readonly lines: Interface;
+  private readonly decoder = new LineDecoder();
+  /** Set while a prompt is open. Lines typed at other times are dropped, so that they answer no unseen task. */
+  private onLine: ((line: Line) => void) | undefined;
 
   /** `left` is called at the end of the input, such as after Ctrl-D. */
   constructor(terminal: Terminal, left: () => void) {
     this.terminal = terminal;
     // The terminal itself lets people correct a line, and turns Ctrl-C into a signal.
-    this.lines = createInterface({ input: terminal.stdin, output: terminal.stderr, terminal: false });
-    this.lines.on('close', left);
-    terminal.stderr.write('Answer each task with a line. Ctrl-C ends it, and gives back what is open.\n');
+    terminal.stdin.on('data', this.read).once('end', left);
+    note(terminal.stderr, 'Answer each task with a line. Ctrl-C ends it, and gives back what is open.');
   }
 
   /** Shows a task, and resolves with the next line that is not empty. @throws RetryLater if the task is aborted. */
   async answer(task: ReceivedTask, { signal }: Pick<TaskContext, 'signal'>): Promise<string> {
+    const { stderr } = this.terminal;
     const from = task.requester === '' ? '' : ` from ${task.requester}`;
-    this.terminal.stderr.write(`\n${printable(`${task.id}${from}: ${task.text()}`)}\n`);
+    note(stderr, `\n${task.id}${from}: ${task.text()}`);
     for (;;) {
-      const answer = await this.lines.question('> ', { signal }).catch(() => {
-        throw new RetryLater(1_000, 'nobody has answered');
-      });
-      if (answer.trim() !== '') return answer;
+      const line = await this.prompt(signal);
+      if (line === undefined) throw new RetryLater(1_000, 'nobody has answered');
+      if (line.problem !== undefined)
+        warn(stderr, `the answer was not sent: it ${line.problem}; set the terminal to UTF-8`);
+      else if (line.text.trim() !== '') return line.text;
     }
   }
 
   [Symbol.dispose](): void {
-    this.lines.close();
+    this.terminal.stdin.off('data', this.read).pause();
+  }
+
+  private readonly read = (chunk: Buffer): void => {
+    for (const line of this.decoder.write(chunk)) this.onLine?.(line);
+  };
+
+  /** Resolves with the next line, or with undefined when the signal is aborted. */
+  private async prompt(signal: AbortSignal): Promise<Line | undefined> {
+    if (signal.aborted) return undefined;
+    const { promise, resolve } = Promise.withResolvers<Line | undefined>();
+    const abort = (): void => resolve(undefined);
+    this.onLine = resolve;
+    signal.addEventListener('abort', abort);
+    this.terminal.stderr.write('> ');
+    const line = await promise;
+    signal.removeEventListener('abort', abort);
+    this.onLine = undefined;
+    return line;
   }
 }

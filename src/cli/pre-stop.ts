@@ -9,7 +9,7 @@ import http from 'node:http';
 import https from 'node:https';
 
 const [seconds = '60', base = 'http://127.0.0.1:8080'] = process.argv.slice(2);
-const TOKEN = process.env['AGENTHUB_CLIENT_TOKEN'] ?? '';
+const TOKEN = process.env['AGENTHUB_CLIENT_TOKEN']?.trim() ?? '';
 const ASK_MS = 100;
 const TIMEOUT_MS = 5000;
 const until = performance.now() + Number(seconds) * 1000;

@@ -18,7 +18,7 @@ import { addTask } from './commands/task.ts';
 import { addTop } from './commands/top.ts';
 import { addWork } from './commands/work.ts';
 import { EXIT_CODES } from './failure.ts';
-import { examples } from './options.ts';
+import { examples, withChoices } from './options.ts';
 
 /** The whole command line, as a tree. */
 export function createProgram(cli: Cli): Command {
@@ -42,11 +42,14 @@ export function createProgram(cli: Cli): Command {
       getErrHelpWidth: () => width(stderr.columns),
     })
     .addOption(
-      new Option('-o, --output <format>', 'output format').choices(['table', 'json']).default('table'),
+      withChoices(new Option('-o, --output <format>', 'output format'), ['table', 'json']).default('table'),
     )
     // What other programs call it.
     .addOption(new Option('--json').implies({ output: 'json' }).hideHelp())
-    .option('--broker <host:port>', 'broker to connect to (default: client.host and client.port)')
+    .option(
+      '--broker <host:port>',
+      'broker to connect to, or several with commas between them (default: client.host and client.port)',
+    )
     .option('--token <token>', 'bearer token; safer in AGENTHUB_CLIENT_TOKEN')
     .option('--token-file <path>', 'file with the bearer token, read again for each connection')
     .option('--namespace <name>', 'namespace to work in, for administrators')

@@ -1,8 +1,10 @@
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ReceivedTask, TaskContext } from '../client/index.ts';
 import { PermanentError, RetryLater } from '../client/failures.ts';
+import { printable } from './output.ts';
 import type { Terminal } from './terminal.ts';
 
 /** EX_DATAERR of sysexits.h: the input is wrong, so a retry would not help. */
@@ -11,6 +13,8 @@ const FOR_GOOD = 65;
 const BUSY = 75;
 const BUSY_MS = 10_000;
 const KILL_AFTER_MS = 5_000;
+/** Interval of checks whether the processes of a stopped command have exited. */
+const EXIT_POLL_MS = 20;
 /** How much of a failed command's standard error the requester gets, from its end. */
 const ERROR_BYTES = 2_000;
 const MIB = 1024 * 1024;
@@ -24,7 +28,8 @@ process.on('exit', () => {
 });
 
 /**
- * Runs a shell command with a task's payload as its standard input. Resolves with its standard output.
+ * Runs a shell command with a task's payload as its standard input. Resolves with its standard output. After an abort, the
+ * promise settles only when all processes of the command have exited or were killed, so the task keeps its slot.
  *
  * @throws PermanentError if it exits with 65, RetryLater if it exits with 75, Error for anything else but 0.
  */
@@ -51,9 +56,17 @@ export async function runCommand(
   }
   running.add(child);
   let killer: NodeJS.Timeout | undefined;
+  let isKilled = false;
+  const kill = (): void => {
+    isKilled = true;
+    killGroup(child.pid, 'SIGKILL');
+    // A process that has left the group may still hold the pipes open.
+    child.stdout.destroy();
+    child.stderr.destroy();
+  };
   const stop = (): void => {
     killGroup(child.pid, 'SIGTERM');
-    killer ??= setTimeout(() => killGroup(child.pid, 'SIGKILL'), KILL_AFTER_MS);
+    killer ??= setTimeout(kill, KILL_AFTER_MS);
   };
   signal.addEventListener('abort', stop);
   if (signal.aborted) stop();
@@ -65,9 +78,12 @@ export async function runCommand(
     else if (killer === undefined) stop();
   });
   let complaint = '';
+  const decoder = new TextDecoder();
   child.stderr.on('data', (chunk: Buffer) => {
-    stderr.write(chunk);
-    complaint = (complaint + chunk.toString()).slice(-ERROR_BYTES);
+    const text = decoder.decode(chunk, { stream: true });
+    // Error messages of the command may quote the payload.
+    stderr.write(stderr.isTTY ? printable(text) : chunk);
+    complaint = (complaint + text).slice(-ERROR_BYTES);
   });
   // The command may ignore its input.
   child.stdin.on('error', () => {});
@@ -77,6 +93,8 @@ export async function runCommand(
       child.on('error', reject);
       child.on('close', (...end) => resolve(end));
     });
+    // The shell exits on SIGTERM at once, while the programs that it has started may still be cleaning up.
+    while (killer !== undefined && !isKilled && killGroup(child.pid, 0)) await sleep(EXIT_POLL_MS);
     if (bytes > MOST_MIB * MIB) {
       throw new PermanentError(
         `the command has printed more than ${MOST_MIB} MiB; have it store the data elsewhere, and print a reference`,
@@ -84,7 +102,7 @@ export async function runCommand(
     }
     if (code === 0) return Buffer.concat(output);
     const what = killedBy === null ? `ended with ${code}` : `was ended by ${killedBy}`;
-    const message = `the command ${what}${complaint === '' ? '' : `: ${complaint.trim()}`}`;
+    const message = `the command ${what}${complaint === '' ? '' : `: ${complaint.trim().toWellFormed()}`}`;
     if (code === BUSY) throw new RetryLater(BUSY_MS, message);
     throw code === FOR_GOOD ? new PermanentError(message) : new Error(message);
   } finally {
@@ -94,11 +112,12 @@ export async function runCommand(
   }
 }
 
-function killGroup(pid: number | undefined, signal: NodeJS.Signals): void {
-  if (pid === undefined) return;
+/** Sends a signal to a process group, and returns whether the group exists. Signal 0 only checks that. */
+function killGroup(pid: number | undefined, signal: NodeJS.Signals | 0): boolean {
+  if (pid === undefined) return false;
   try {
-    process.kill(-pid, signal);
+    return process.kill(-pid, signal);
   } catch {
-    // It has already ended.
+    return false;
   }
 }

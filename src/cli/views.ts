@@ -47,6 +47,7 @@ export function taskView(info: TaskInfo): object {
     ...(deadAtMs === undefined
       ? {}
       : { deadAt: time(deadAtMs), deadReason: info.deadReason, deadError: info.deadError }),
+    ...(info.deadStack === '' ? {} : { deadStack: info.deadStack }),
     ...(progress === undefined ? {} : { progress: progressView(progress) }),
     ...(task === undefined ? {} : { headers: task.headers, contextId: task.contextId, ...payloadView(task) }),
     ...(isAnswered(info) ? { result: resultView(info.result) } : {}),
@@ -79,6 +80,7 @@ export function taskFacts(info: TaskInfo, now: number): Record<string, string | 
     died: deadAtMs === undefined ? undefined : ago(deadAtMs),
     reason: info.deadReason,
     error: info.deadError,
+    stack: info.deadStack,
     context: task?.contextId,
     headers: task === undefined ? undefined : headerText(task.headers),
     payload: task && contentOf(task),

@@ -12,6 +12,8 @@ const LINE_END = /\r\n?|\n/;
 export function textIn(bytes: Uint8Array): string {
   const encoding = encodingOf(bytes);
   if (encoding === 'UTF-32') throw new HubError('invalid', `it is UTF-32; ${ADVICE}`);
+  // Checked first: UTF-16 without a mark may be invalid UTF-8, too, but that would be the wrong cause to name.
+  if (encoding === 'UTF-8' && bytes.includes(0)) throw nulError();
   let text: string;
   try {
     text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
@@ -22,11 +24,8 @@ export function textIn(bytes: Uint8Array): string {
         : 'it is truncated or damaged UTF-16';
     throw new HubError('invalid', `${problem}; ${ADVICE}`, { cause });
   }
-  if (!text.includes('\0')) return text;
-  throw new HubError(
-    'invalid',
-    `it contains NUL bytes, so it is binary, or UTF-16 without a byte order mark; ${ADVICE}`,
-  );
+  if (text.includes('\0')) throw nulError();
+  return text;
 }
 
 /** Splits a text at LF, CRLF and CR. U+2028 and other Unicode separators don't end a line. */
@@ -45,7 +44,7 @@ export function pemIn(bytes: Uint8Array): string {
 }
 
 /** The encoding that the byte order mark names; UTF-8 without one. */
-function encodingOf(bytes: Uint8Array): 'UTF-8' | 'UTF-16LE' | 'UTF-16BE' | 'UTF-32' {
+export function encodingOf(bytes: Uint8Array): 'UTF-8' | 'UTF-16LE' | 'UTF-16BE' | 'UTF-32' {
   const startsWith = (...mark: readonly number[]): boolean => mark.every((byte, at) => bytes[at] === byte);
   if (startsWith(0xff, 0xfe, 0, 0) || startsWith(0, 0, 0xfe, 0xff)) return 'UTF-32';
   if (startsWith(0xff, 0xfe)) return 'UTF-16LE';
@@ -58,4 +57,11 @@ function firstInvalidLine(bytes: Uint8Array): number {
   const repaired = new TextEncoder().encode(new TextDecoder('UTF-8', { ignoreBOM: true }).decode(bytes));
   const invalid = repaired.findIndex((byte, at) => byte !== bytes[at]);
   return linesIn(new TextDecoder().decode(bytes.subarray(0, invalid))).length;
+}
+
+function nulError(): HubError {
+  return new HubError(
+    'invalid',
+    `it contains NUL bytes, so it is binary, or UTF-16 without a byte order mark; ${ADVICE}`,
+  );
 }

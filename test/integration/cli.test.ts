@@ -67,6 +67,7 @@ describe('task', () => {
       id: 'a1',
       mailbox: 'alice',
       durability: 'synced',
+      duplicate: false,
     });
     const { stdout } = await hub('task', 'publish', 'alice', 'again');
     expect(stdout).toMatch(/^id +\S+\nmailbox +alice\ndurability +synced\n$/);
@@ -1160,7 +1161,9 @@ describe('errors', () => {
     ],
     ['a configuration value that is not accepted', ['config', 'show', '--port', 'x'], /grpc.port/],
   ])('%s: exit code 2, and one line that says what to do', async (_what, args, message) => {
-    const { code, stdout, stderr } = await new TestTerminal().run(...args);
+    const { code, stdout, stderr } = await new TestTerminal({ AGENTHUB_BROKER_ADDR: serve.grpc }).run(
+      ...args,
+    );
     expect({ code, stdout }).toEqual({ code: 2, stdout: '' });
     expect(stderr).toMatch(/^error: /);
     expect(stderr).toMatch(message);

@@ -64,6 +64,11 @@ describe('before a pod stops', () => {
     expect(asked).toEqual(['POST /drain']);
   });
 
+  test('a carriage return after the token is ignored', async () => {
+    const { url } = await broker(['drained']);
+    expect(await run(600, url, 'admin-token\r')).toEqual({ code: 0, said: '' });
+  });
+
   test('and what is wrong is said', async () => {
     const { url } = await broker(['drained']);
     expect(await run(600, url, 'another')).toMatchObject({

@@ -12,7 +12,7 @@ import type { Act } from '../../trust/rights.ts';
 import { Rights } from '../../trust/rights.ts';
 import type { Cli } from '../cli.ts';
 import { BadOutcome } from '../failure.ts';
-import { examples, several } from '../options.ts';
+import { examples, several, withChoices } from '../options.ts';
 
 interface Flags {
   readonly as: string;
@@ -29,7 +29,7 @@ export function addAuthCheck(auth: Command, cli: Cli): void {
   const command = auth
     .command('check')
     .description('Say whether a policy allows an action, and which rule decides. It needs no broker')
-    .addArgument(new Argument('<act>', 'the action').choices(GRANTS))
+    .addArgument(withChoices(new Argument('<act>', 'the action'), GRANTS))
     .argument('<object>', 'an agent (be), a mailbox (publish, work, read, manage) or an admin verb (admin)')
     .requiredOption('--as <principal>', 'who acts, such as token:planner or jwt:alice@example.org')
     .addOption(
@@ -49,7 +49,7 @@ export function addAuthCheck(auth: Command, cli: Cli): void {
       ),
     )
     .action((does: Grant, to: string, flags: Flags) => {
-      const path = flags.policy ?? cli.load(command).config.auth.policyFile;
+      const path = flags.policy ?? cli.load(command, {}, ['auth.policyFile']).config.auth.policyFile;
       const policy = path === undefined ? undefined : readPolicy(readText(path, `the policy ${path}`), path);
       if (does !== 'admin') checkMailbox(to, 'object');
       const act: Act =

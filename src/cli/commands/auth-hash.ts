@@ -1,8 +1,9 @@
-import { text } from 'node:stream/consumers';
+import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { advice, token as tokenKind } from '../../config/kinds.ts';
 import { hashedToken } from '../../edge/tokens.ts';
-import { HubError } from '../../std/errors.ts';
+import { HubError, messageOf } from '../../std/errors.ts';
+import { textIn } from '../../std/text.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
 
@@ -16,11 +17,22 @@ export function addAuthHash(auth: Command, cli: Cli): void {
       examples(['agenthub auth hash < token.txt', 'sha256:…, for a line of auth.tokensFile']),
     )
     .action(async () => {
-      const token = tokenKind.parse(await text(cli.terminal.stdin));
+      const token = tokenKind.parse(decoded(await buffer(cli.terminal.stdin)));
       if (token === undefined) {
         throw new HubError('invalid', `this is not a token; ${advice(tokenKind)}`, { field: 'token' });
       }
       const hash = hashedToken(token);
       cli.output(command).item({ hash }, { hash });
     });
+}
+
+function decoded(input: Uint8Array): string {
+  try {
+    return textIn(input);
+  } catch (cause) {
+    throw new HubError('invalid', `standard input can't be read: ${messageOf(cause)}`, {
+      field: 'token',
+      cause,
+    });
+  }
 }

@@ -6,7 +6,7 @@ import { SCENARIOS } from '../bench/plan.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { STAMP_BYTES } from '../bench/stamp.ts';
 import type { Cli } from '../cli.ts';
-import { aSize, durationOption, examples, whole } from '../options.ts';
+import { aSize, durationOption, examples, whole, withChoices } from '../options.ts';
 
 interface Flags {
   readonly scenario: string;
@@ -38,9 +38,9 @@ export function addBench(program: Command, cli: Cli): void {
       'Measure a broker under load: the time from publish to ack, delivery and result, and whether tasks were lost, duplicated or out of order (exit code 3). With --rate, times count from when a task was due, even if it could not be sent then. All publishers and agents run in this process, on one core: when that is full, it measures itself.',
     )
     .addOption(
-      new Option('--scenario <name>', 'settings to start from')
-        .choices(Object.keys(SCENARIOS))
-        .default('steady'),
+      withChoices(new Option('--scenario <name>', 'settings to start from'), Object.keys(SCENARIOS)).default(
+        'steady',
+      ),
     )
     .option('--publishers <number>', 'publishers', whole(1, 100_000))
     .option('--agents <number>', 'workers', whole(1, 1_000_000))

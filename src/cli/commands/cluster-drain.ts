@@ -40,6 +40,7 @@ export function addClusterDrain(cluster: Command, cli: Cli): void {
       ),
     )
     .action(async ({ status = false, cancel = false, wait: waitMs = 0 }: Flags) => {
+      cli.singleAddress(command, 'cluster drain');
       using broker = cli.caller(command);
       let answer = await broker.call(Admin.method.drain, { status, cancel });
       for (const until = cli.clock.now() + waitMs; !answer.finished && cli.clock.now() < until;) {

@@ -1,9 +1,11 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { FILE_ENV } from '../../config/keys.ts';
+import { envValue } from '../../std/broker-address.ts';
 import type { Cli } from '../cli.ts';
 import { globalFlags } from '../cli.ts';
 import { examples } from '../options.ts';
+import { printable } from '../output.ts';
 
 /** `agenthub config path` */
 export function addConfigPath(config: Command, cli: Cli): void {
@@ -12,10 +14,10 @@ export function addConfigPath(config: Command, cli: Cli): void {
     .description('Print the path of the configuration file')
     .addHelpText('after', examples(['agenthub config path', `--config, else ${FILE_ENV}, else none`]))
     .action(() => {
-      const file = globalFlags(command).config ?? cli.terminal.env[FILE_ENV];
+      const file = globalFlags(command).config ?? envValue(cli.terminal.env, FILE_ENV);
       const path = file === undefined || file === '' ? undefined : resolve(file);
       const output = cli.output(command);
       if (output.json) output.document({ path: path ?? null });
-      else output.say(path ?? `No file is read; name one with --config or ${FILE_ENV}.`);
+      else output.say(printable(path ?? `No file is read; name one with --config or ${FILE_ENV}.`));
     });
 }

@@ -10,7 +10,9 @@ import { taskFacts, taskView } from '../views.ts';
 export function addDeadShow(dead: Command, cli: Cli): void {
   const command = dead
     .command('show')
-    .description('Show a dead letter, with its payload and last error')
+    .description(
+      'Show a dead letter, with its payload, and the error, stack trace and executor of its last attempt',
+    )
     .argument('<mailbox>', 'mailbox that the task was sent to')
     .argument('<id>', 'id of the task')
     .addHelpText('after', examples(['agenthub dead show planner order-17', 'one dead letter of the planner']))

@@ -18,6 +18,7 @@ import { BadOutcome } from '../failure.ts';
 import { count } from '../format.ts';
 import { createLogger } from '../logger.ts';
 import { addConfigFlags, examples } from '../options.ts';
+import { note } from '../output.ts';
 import { Progress } from '../progress.ts';
 import type { Bring } from '../transfer.ts';
 
@@ -27,6 +28,9 @@ const PATIENCE_MS = 60_000;
 const AGAIN_MS = 1000;
 /** How long killed brokers may still count as members of their cluster, in milliseconds. */
 const GONE_MS = 10_000;
+
+/** The configuration that says where the stopped broker has stored its tasks. */
+const SOURCE_KEYS = ['data', 'nats', 'shards', 'cluster', 'service'];
 
 /** Nothing expires during the import: the new broker applies its own retention. */
 const FOREVER = {
@@ -63,7 +67,7 @@ export function addImport(program: Command, cli: Cli): void {
 }
 
 async function run(cli: Cli, command: Command, flags: Record<string, unknown>): Promise<void> {
-  const config = await sourceOf(cli.load(command, flags).config);
+  const config = await sourceOf(cli.load(command, flags, SOURCE_KEYS).config);
   using target = cli.caller(command);
   // Fails early if the broker can't be reached, or does not permit this.
   await target.call(Admin.method.importTasks, { tasks: [] });
@@ -97,8 +101,9 @@ async function run(cli: Cli, command: Command, flags: Record<string, unknown>): 
     );
     const others = source.broker.atlas.layout.pools.filter(({ name }) => name !== config.cluster.pool);
     if (others.length > 0)
-      cli.terminal.stderr.write(
-        `Other pools are moved by calls of their own: ${others.map(({ name }) => `--cluster-pool ${name}`).join(', ')}\n`,
+      note(
+        cli.terminal.stderr,
+        `Other pools are moved by calls of their own: ${others.map(({ name }) => `--cluster-pool ${name}`).join(', ')}`,
       );
     const [first] = refused;
     if (first)
@@ -183,7 +188,7 @@ async function takeAll({ clock }: Cli, { broker }: BrokerProcess): Promise<void>
 function bringing({ clock, terminal }: Cli, target: Caller, signal: AbortSignal): Bring {
   const told = new Set<string>();
   const pause = async ({ message, retryAfterMs = AGAIN_MS }: HubError): Promise<void> => {
-    if (!told.has(message)) terminal.stderr.write(`Waiting: ${message}\n`);
+    if (!told.has(message)) note(terminal.stderr, `Waiting: ${message}`);
     told.add(message);
     await sleep(clock, retryAfterMs);
     if (signal.aborted) throw cutOff();

@@ -3,6 +3,7 @@ import type { TaskEvent } from '../../client/index.ts';
 import type { Cli } from '../cli.ts';
 import { time } from '../format.ts';
 import { examples } from '../options.ts';
+import { note } from '../output.ts';
 import { aborted } from '../terminal.ts';
 import { payloadView, shown } from '../views.ts';
 
@@ -40,7 +41,7 @@ export function addTail(program: Command, cli: Cli): void {
       // Interrupted while no broker serves one of them.
       const watchers = await Promise.race([watching, ended]);
       if (watchers === undefined) return;
-      if (!output.json) cli.terminal.stderr.write(`Watching ${mailboxes.join(', ')}  (Ctrl-C ends it)\n`);
+      if (!output.json) note(cli.terminal.stderr, `Watching ${mailboxes.join(', ')}  (Ctrl-C ends it)`);
       await Promise.race([ended, ...watchers.map(({ closed }) => closed)]);
     });
 }

@@ -3,7 +3,7 @@ import { Option } from 'commander';
 import type { TaskInfo, TaskState } from '../../client/index.ts';
 import type { Cli } from '../cli.ts';
 import { hintAtCapability } from '../meant.ts';
-import { examples, whole } from '../options.ts';
+import { examples, whole, withChoices } from '../options.ts';
 import { limited } from '../paged.ts';
 import { listTasks, showTasks, withoutResults } from '../tasks.ts';
 
@@ -23,10 +23,13 @@ export function addTaskList(task: Command, cli: Cli): void {
     )
     .argument('[mailbox]', 'only tasks in this mailbox, and its dead letters')
     .addOption(
-      new Option(
-        '--state <state...>',
-        'only tasks in these states; of those that have succeeded or were cancelled, only the ones with kept results',
-      ).choices(['queued', 'delayed', 'running', 'dead', 'succeeded', 'cancelled']),
+      withChoices(
+        new Option(
+          '--state <state...>',
+          'only tasks in these states; of those that have succeeded or were cancelled, only the ones with kept results',
+        ),
+        ['queued', 'delayed', 'running', 'dead', 'succeeded', 'cancelled'],
+      ),
     )
     .option('--type <type>', 'only tasks of this type')
     .option('--requester <agent>', 'only tasks of this requester')

@@ -1,20 +1,23 @@
 import { ReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { createInterface } from 'node:readline';
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { Option } from 'commander';
 import { TaskFailedError } from '../../client/failures.ts';
-import type { Durability, Hub, Priority, TaskInput, TaskResult } from '../../client/index.ts';
+import type { Durability, Hub, Priority, TaskInput, TaskProgress, TaskResult } from '../../client/index.ts';
 import { DURABILITIES, PRIORITIES } from '../../client/messages.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import { within } from '../../client/within.ts';
+import { HubError } from '../../std/errors.ts';
 import { systemRandom } from '../../std/system.ts';
 import type { Cli } from '../cli.ts';
 import { count } from '../format.ts';
 import { whatWasMeant } from '../meant.ts';
-import { durationOption, examples, several, whole } from '../options.ts';
+import { durationOption, examples, several, whole, withChoices } from '../options.ts';
 import { Progress } from '../progress.ts';
-import { printable } from '../output.ts';
+import type { Output } from '../output.ts';
+import { note, printable, warn } from '../output.ts';
+import { publishLines } from '../publish-lines.ts';
+import { checkPayload } from '../text-payload.ts';
 import { resultView, shown } from '../views.ts';
 import { Watch } from '../watch.ts';
 
@@ -41,7 +44,8 @@ interface Flags {
   readonly timeout?: number;
 }
 
-const BATCH = 1000;
+/** How long `--wait` tries to find out whether its id is in use, in milliseconds. */
+const LOOKUP_MS = 3_000;
 
 /** `agenthub task publish` */
 export function addTaskPublish(task: Command, cli: Cli): void {
@@ -57,16 +61,25 @@ export function addTaskPublish(task: Command, cli: Cli): void {
       'payload of the task; - reads standard input (default: the file that standard input is, if any)',
     )
     .option('--file <path>', 'read the payload from a file')
-    .option('--lines', 'publish each line of standard input as a task')
+    .option(
+      '--lines',
+      'publish each line of standard input (UTF-8, or UTF-16 with a byte order mark) as a task; blank lines are skipped',
+    )
     .option('--type <type>', 'type of the task (default: its capability)')
-    .option('--id <id>', 'id of the task; publishing it again has no effect (default: a new one)')
+    .option(
+      '--id <id>',
+      'id of the task; publishing it again has no effect, and the output says that it is a duplicate (default: a new one)',
+    )
     .option('--requester <agent>', 'keep the result for this agent')
     .option(
       '--keep-result',
       'keep it after that, too: with the same --id and --wait, the same command prints it again, and neither Ctrl-C nor --timeout cancels the task',
     )
     .addOption(
-      new Option('--priority <level>', 'higher priorities go first (default: medium)').choices(PRIORITIES),
+      withChoices(
+        new Option('--priority <level>', 'higher priorities go first (default: medium)'),
+        PRIORITIES,
+      ),
     )
     .addOption(durationOption('--deadline', 'give up on the task if nobody works on it by then'))
     .addOption(durationOption('--delay', 'wait this long before delivering the task'))
@@ -81,11 +94,15 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     .option('--max-attempts <number>', 'attempts before it becomes a dead letter', whole(1, 255))
     .addOption(durationOption('--backoff', 'pause before the second attempt; it doubles'))
     .addOption(durationOption('--max-run', 'time limit for an attempt'))
-    .option('--content-type <type>', 'media type of the payload (default: text/plain for text)')
+    .option(
+      '--content-type <type>',
+      'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this says text or JSON: then UTF-16 is converted to UTF-8, and a byte order mark is removed',
+    )
     .option('--header <name=value>', 'header of the task; can be repeated', several)
     .option('--context <id>', 'conversation that the task belongs to')
     .addOption(
-      new Option('--durability <level>', 'fail if the broker is less durable than this').choices(
+      withChoices(
+        new Option('--durability <level>', 'fail if the broker is less durable than this'),
         DURABILITIES,
       ),
     )
@@ -138,7 +155,7 @@ async function publish(
     }
     await using hub = await cli.connect(command, flags.requester);
     // Awaited, because the connection closes when this function returns.
-    return await publishLines(cli, command, hub, mailbox, flags);
+    return await publishInput(cli, command, hub, mailbox, flags);
   }
   const content = await payloadOf(cli, payload, flags);
   const task = taskOf(mailbox, content, flags);
@@ -147,82 +164,85 @@ async function publish(
     throw wrong('--time-zone', 'goes with --repeat');
   const output = cli.output(command);
   await using hub = await cli.connect(command, flags.requester);
-  const { durability, timeout: timeoutMs } = flags;
-  if (flags.wait) {
-    using interruption = cli.terminal.untilInterrupted();
-    const named = { ...task, id: task.id ?? systemRandom.token(8) };
-    using watch = output.json ? undefined : new Watch(hub, named, cli);
-    const print = (result: TaskResult): void => {
-      if (output.json) output.document(resultView(result));
-      else if (!cli.terminal.stdout.isTTY) output.raw(result.payload);
-      else output.say(printable(shown(result)).replace(/\n$/, ''));
-    };
-    const asked = hub.request(named, {
-      durability,
-      timeoutMs,
-      signal: interruption.signal,
-      onProgress: (progress) => watch?.progressed(progress),
-    });
-    return print(
-      await asked.catch((error: unknown) => {
-        // What the worker has sent with its error.
-        if (error instanceof TaskFailedError && error.result.payload.length > 0) print(error.result);
-        throw error;
-      }),
-    );
-  }
-  const handle = await hub.publish(task, { durability });
-  output.item(handle, { ...handle });
+  // Awaited, because the connection closes when this function returns.
+  if (flags.wait) return await publishAndWait(cli, output, hub, task, flags);
+  const handle = await hub.publish(task, { durability: flags.durability });
+  // Left out for a generated id, which is never a duplicate.
+  const duplicate = task.id ? (handle.duplicate ?? 'unknown') : undefined;
+  output.item({ ...handle, duplicate }, { ...handle, duplicate: duplicateText(duplicate) });
   // Only for people: they may have mistyped, and can wait for the check.
   const { stderr } = cli.terminal;
   const meant = stderr.isTTY ? await whatWasMeant(hub, mailbox) : '';
-  if (meant !== '') stderr.write(`Nobody works on ${mailbox}. ${meant}\n`);
+  if (meant !== '') note(stderr, `Nobody works on ${mailbox}. ${meant}`);
 }
 
-/**
- * Publishes each line as it comes, together with those that have come while others were on their way. Waits while the
- * broker has no room, and stops at the first refusal that does not pass.
- */
-async function publishLines(
+/** Publishes a task and prints its result, or that of the earlier task with the same id. */
+async function publishAndWait(
+  cli: Cli,
+  output: Output,
+  hub: Hub,
+  task: TaskInput & { readonly to: string },
+  { durability, timeout: timeoutMs }: Flags,
+): Promise<void> {
+  const { stdout, stderr } = cli.terminal;
+  const isDuplicate = await isIdInUse(cli, hub, task);
+  if (isDuplicate && !output.json)
+    note(
+      stderr,
+      `The id ${task.id} is already in use, so this task is a duplicate: the result is that of the earlier task.`,
+    );
+  using interruption = cli.terminal.untilInterrupted();
+  const named = { ...task, id: task.id || systemRandom.token(8) };
+  using watch = output.json ? undefined : new Watch(hub, named, cli);
+  const print = (result: TaskResult): void => {
+    if (output.json) output.document({ ...resultView(result), ...(isDuplicate ? { duplicate: true } : {}) });
+    else if (!stdout.isTTY) output.raw(result.payload);
+    else output.say(printable(shown(result)).replace(/\n$/, ''));
+  };
+  const onProgress = (progress: TaskProgress): void => watch?.progressed(progress);
+  try {
+    print(await hub.request(named, { durability, timeoutMs, signal: interruption.signal, onProgress }));
+  } catch (error) {
+    // What the worker has sent with its error.
+    if (error instanceof TaskFailedError && error.result.payload.length > 0) print(error.result);
+    throw error;
+  }
+}
+
+/** Whether the broker is known to have a task with this id. `Hub.request` does not expose its acknowledgement. */
+async function isIdInUse({ clock }: Cli, hub: Hub, { id, to: mailbox }: TaskInput): Promise<boolean> {
+  let isInUse = false;
+  if (!id) return isInUse;
+  const lookup = hub.getTask({ mailbox, id }).then((info) => (isInUse = info !== undefined));
+  await within(
+    clock,
+    LOOKUP_MS,
+    lookup.catch(() => {}),
+  );
+  return isInUse;
+}
+
+function duplicateText(duplicate: boolean | 'unknown' | undefined): string | undefined {
+  if (duplicate === true) return 'yes: the id is already in use, so this task was dropped';
+  return duplicate === 'unknown' ? 'unknown: if the id was already in use, this task was dropped' : undefined;
+}
+
+/** Publishes the lines of standard input. Waits while the broker has no room. */
+async function publishInput(
   cli: Cli,
   command: Command,
   hub: Hub,
   mailbox: string,
   flags: Flags,
 ): Promise<void> {
+  const task = taskOf(mailbox, '', flags);
   using progress = new Progress(cli.terminal.stderr, 'publishing', 0);
-  const { durability } = flags;
-  const lines = createInterface({ input: cli.terminal.stdin, crlfDelay: Infinity });
-  const gathered: TaskInput[] = [];
-  let accepted = 0;
-  let sending: Promise<void> | undefined;
-  const send = async (): Promise<void> => {
-    while (gathered.length > 0) {
-      const published = gathered.splice(0).map((task) => hub.publish(task, { durability }));
-      const outcomes = await Promise.allSettled(published);
-      accepted += outcomes.filter(({ status }) => status === 'fulfilled').length;
-      progress.update(accepted, `${count(accepted)} accepted`);
-      const refused = outcomes.find((outcome) => outcome.status === 'rejected');
-      if (refused !== undefined) throw stopped(toHubError(refused.reason), accepted);
-    }
-    sending = undefined;
-  };
-  for await (const line of lines) {
-    gathered.push(taskOf(mailbox, line, flags));
-    if (sending === undefined) {
-      sending = send();
-      sending.catch(() => lines.close());
-    }
-    if (gathered.length === BATCH) await sending;
-  }
-  await sending;
+  const accepted = await publishLines(
+    cli.terminal.stdin,
+    (payload) => hub.publish({ ...task, payload }, { durability: flags.durability }),
+    (total) => progress.update(total, `${count(total)} accepted`),
+  );
   cli.output(command).item({ accepted }, { accepted: count(accepted) });
-}
-
-function stopped(refused: HubError, accepted: number): HubError {
-  const { code, message, field, limit, retryAfterMs } = refused;
-  const said = `after ${accepted} accepted tasks: ${message}`;
-  return new HubError(code, said, { field, limit, retryAfterMs, cause: refused });
 }
 
 function taskOf(
@@ -257,24 +277,39 @@ function headerOf(text: string): [string, string] {
 }
 
 async function payloadOf(
-  cli: Cli,
-  payload: string | undefined,
-  { file }: Flags,
+  { terminal }: Cli,
+  argument: string | undefined,
+  { file, contentType }: Flags,
 ): Promise<string | Uint8Array> {
-  if (file !== undefined && payload !== undefined) throw wrong('--file', 'goes with no other payload');
-  const { stdin } = cli.terminal;
-  if (payload === '-') return buffer(stdin);
-  if (payload !== undefined) return payload;
-  if (file === undefined) {
+  if (file !== undefined && argument !== undefined) throw wrong('--file', 'goes with no other payload');
+  const { stdin, stderr } = terminal;
+  if (argument !== undefined && argument !== '-') {
+    // Node has already replaced the invalid bytes of an argument.
+    if (argument.includes('\uFFFD'))
+      warn(
+        stderr,
+        'the payload has U+FFFD, which replaces bytes that are not UTF-8; --file keeps such bytes',
+      );
+    return argument;
+  }
+  if (file === undefined && argument === undefined) {
     if (stdin.isTTY) return '';
     // A file, or /dev/null, has an end. A pipe need not: programs leave it open, and some shells read their script there.
-    if (stdin instanceof ReadStream) return buffer(stdin);
-    throw new HubError(
-      'invalid',
-      "there is no payload: say - to read it from the pipe on standard input, or '' for none",
-      { field: 'payload' },
-    );
+    if (!(stdin instanceof ReadStream)) {
+      throw new HubError(
+        'invalid',
+        "there is no payload: say - to read it from the pipe on standard input, or '' for none",
+        { field: 'payload' },
+      );
+    }
   }
+  const bytes = await (file === undefined ? buffer(stdin) : readPayloadFile(file));
+  const { payload, warning } = checkPayload(bytes, contentType, file ?? 'standard input');
+  if (warning !== undefined) warn(stderr, warning);
+  return payload;
+}
+
+async function readPayloadFile(file: string): Promise<Buffer> {
   try {
     return await readFile(file);
   } catch (error) {

@@ -8,6 +8,7 @@ import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Cli } from '../cli.ts';
 import { span } from '../format.ts';
 import { durationOption, examples, whole } from '../options.ts';
+import { printable } from '../output.ts';
 import { resultView, shown } from '../views.ts';
 
 interface Flags {
@@ -88,7 +89,7 @@ async function takeResults(
   if (id !== undefined) {
     throw new HubError('not_found', `no result of task ${id} has come for ${requester} within ${span(wait)}`);
   }
-  if (!output.json) output.say(`No results wait for ${requester}.`);
+  if (!output.json) output.say(printable(`No results wait for ${requester}.`));
 }
 
 function resultOf({ frame, start, end }: Delivery): TaskResult {

@@ -11,7 +11,7 @@ import { report } from '../failure.ts';
 import { bytes, count, milliseconds, percent, rate, span } from '../format.ts';
 import { durationOption, examples } from '../options.ts';
 import type { Column, Output } from '../output.ts';
-import { figures } from '../output.ts';
+import { figures, printable } from '../output.ts';
 import { plain } from '../views.ts';
 import type { BrokerRow } from './cluster-describe.ts';
 import { brokerColumns, brokerView } from './cluster-describe.ts';
@@ -174,7 +174,7 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Look, n
   const all = stats.memoryBytes > 0n;
   const who = stats.brokers <= 1 ? stats.broker : `${stats.brokers} brokers`;
   return [
-    `${bold(who)}  ${stats.version}  up ${span(stats.uptimeSeconds * 1000)}  ${durabilityName(stats.durability)}  ${state}`,
+    `${bold(printable(who))}  ${printable(stats.version)}  up ${span(stats.uptimeSeconds * 1000)}  ${durabilityName(stats.durability)}  ${state}`,
     '',
     line('a second', [
       ['tasks', rate(stats.tasksPerSecond)],

@@ -5,6 +5,7 @@ import { RetryLater } from '../../client/failures.ts';
 import type { Cli } from '../cli.ts';
 import { count, span } from '../format.ts';
 import { durationOption, examples, whole } from '../options.ts';
+import { note } from '../output.ts';
 import { Person } from '../person.ts';
 import { runCommand } from '../subprocess.ts';
 
@@ -112,7 +113,7 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   const worker = await Promise.race([attached, ended]);
   if (worker === undefined) return;
   if (!output.json && exec !== undefined)
-    terminal.stderr.write(`Working on ${mailbox} with: ${exec}  (Ctrl-C ends it)\n`);
+    note(terminal.stderr, `Working on ${mailbox} with: ${exec}  (Ctrl-C ends it)`);
   try {
     await Promise.race([ended, worker.closed]);
     const closed = worker.close({ graceMs: grace });
