@@ -19,15 +19,12 @@ import { preparePython } from '../support/python.ts';
 import { replacedFile } from '../support/replaced-file.ts';
 
 const python = await preparePython();
-const network = await python
-  ?.evaluate('import embedder as e; e.hf_hub_download(e.MODEL, "onnx/model_quantized.onnx")')
-  .catch((error: unknown) => void process.stderr.write(`No neural network to test with: ${String(error)}\n`));
 const { start } = brokers();
 
-(python ? describe : describe.skip)('agents in Python', () => {
+describe('agents in Python', () => {
   test('speak the event bus and the native session', async () => {
     const broker = await start();
-    const said = await python?.run('examples/python/agent.py', `127.0.0.1:${broker.embedded.grpcPort}`);
+    const said = await python.run('examples/python/agent.py', `127.0.0.1:${broker.embedded.grpcPort}`);
     expect(said).toBe('event bus: HELLO FROM PYTHON\nnative session: 4 words\n');
   });
 
@@ -35,11 +32,11 @@ const { start } = brokers();
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const shown = readFileSync('docs/python.md', 'utf8').matchAll(/```python\n(.*?)```/gs);
     const programs = [...shown].map(([, program]) => program!.replace('localhost:50051', address));
-    const [worker, author, editor] = programs.slice(0, 3).map((program) => python!.evaluate(program));
+    const [worker, author, editor] = programs.slice(0, 3).map((program) => python.evaluate(program));
     expect((await author!).stdout).toBe("counter {'words': 3}\n");
-    expect((await python!.evaluate(programs[3]!)).stdout).toContain('counter type:count-words\n');
+    expect((await python.evaluate(programs[3]!)).stdout).toContain('counter type:count-words\n');
     expect(programs).toHaveLength(5);
-    await python!.evaluate(programs[4]!.replace('"agenthub"', '"./agenthub"'));
+    await python.evaluate(programs[4]!.replace('"agenthub"', '"./agenthub"'));
     const hub = await connect({ address, agent: 'asker' });
     expect((await hub.request({ capability: 'review', payload: 'two words' })).text()).toBe(
       '2 words, well chosen',
@@ -54,7 +51,7 @@ const { start } = brokers();
   test('can import the package from its wheel, which has the version of the broker, and do what the README shows', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'agenthub-wheel-'));
     const build = ['-m', 'pip', 'wheel', '--quiet', '--no-deps', '--wheel-dir', folder, 'packages/python'];
-    await promisify(execFile)(python!.path, build);
+    await promisify(execFile)(python.path, build);
     const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
     const [wheel = ''] = readdirSync(folder);
     expect(wheel).toBe(`agenthub_broker_client-${version}-py3-none-any.whl`);
@@ -65,7 +62,7 @@ const { start } = brokers();
     const [, example = ''] = /^```python\n([\s\S]*?)^```/m.exec(readFileSync('README.md', 'utf8')) ?? [];
     // Found before what is installed.
     const found = `import sys; sys.path.insert(0, "${join(folder, wheel)}")\n`;
-    const { stdout } = await python!.evaluate(found + example.replace('localhost:50051', address));
+    const { stdout } = await python.evaluate(found + example.replace('localhost:50051', address));
     expect(stdout).toBe("{'summary': 'Agents send each other tasks.'}\n");
     await hub.close();
     rmSync(folder, { recursive: true });
@@ -75,7 +72,7 @@ const { start } = brokers();
     const { grpcPort } = (await start()).embedded;
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'asker' });
-    const worker = python?.run('test/support/worker.py', proxy.address);
+    const worker = python.run('test/support/worker.py', proxy.address);
     const ask = (payload: string, onProgress = (): void => {}) =>
       hub.request({ to: 'patient', payload, backoffMs: 1 }, { onProgress });
 
@@ -107,7 +104,7 @@ const { start } = brokers();
       'end',
     ];
     // Both of the last ones are said by threads of their own.
-    expect((await worker)?.trimEnd().split('\n').sort()).toEqual(orders.sort());
+    expect((await worker).trimEnd().split('\n').sort()).toEqual(orders.sort());
     await hub.close();
     await proxy.close();
   });
@@ -116,7 +113,7 @@ const { start } = brokers();
     const { broker, embedded } = await start({ session: { graceMs: '50ms' } });
     const proxy = await startProxy(embedded.grpcPort);
     const hub = await connect({ address: `127.0.0.1:${embedded.grpcPort}`, agent: 'asker' });
-    const worker = python?.run('test/support/worker.py', proxy.address);
+    const worker = python.run('test/support/worker.py', proxy.address);
     const sleep = async (): Promise<void> => {
       proxy.shut(true);
       await until(() => broker.sessions.size === 1);
@@ -136,7 +133,7 @@ const { start } = brokers();
   test('publish what they were told to before they end, and say what was refused', async () => {
     const address = `127.0.0.1:${(await start({ limits: { taskBytes: '1KiB' } })).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const { stderr } = await python!.evaluate(`
+    const { stderr } = await python.evaluate(`
 from agenthub import Hub
 
 hub = Hub("${address}", "hasty")
@@ -153,7 +150,7 @@ hub.publish("notebook", "a note")
 
   test('say that a fork needs a connection of its own, and do not keep it from ending', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import os
 import sys
 from agenthub import Hub
@@ -171,7 +168,7 @@ with Hub("${address}", "parent") as hub:
   });
 
   test('know the fields of a message from its type, and only those that there are', async () => {
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 from agenthub import Message
 from agenthub.v1.broker_pb2 import TaskEvent
 from agenthub.v1.task_pb2 import Progress, Result, Task
@@ -185,7 +182,7 @@ print(typed >= {"id", "executor", "percent"}, typed - there)
 
   test('publish a batch that is larger than any message may be', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 from agenthub import Hub, task
 
 with Hub("${address}", "reader") as hub:
@@ -203,7 +200,7 @@ with Hub("${address}", "reader") as hub:
   });
 
   test('may leave a task to another process, which says the same as a handler', async () => {
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import pickle
 from agenthub import Message, PermanentError, RetryLater, TaskFailedError
 from agenthub.v1.task_pb2 import Result
@@ -222,7 +219,7 @@ for error in RetryLater(seconds=30), PermanentError("no such tool"), failed:
 
   test('replace a handler when they name another one for the same mailbox', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 from agenthub import Hub
 
 with Hub("${address}", "notebook") as hub:
@@ -236,7 +233,7 @@ with Hub("${address}", "notebook") as hub:
 
   test('do again and again what repeats, each time under another id', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import queue
 from agenthub import Hub
 
@@ -254,7 +251,7 @@ with Hub("${address}", "clock") as hub:
     const { grpcPort } = (await start()).embedded;
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'reviewer' });
-    const watching = python!.evaluate(`
+    const watching = python.evaluate(`
 import asyncio
 from agenthub import Hub
 
@@ -300,7 +297,7 @@ except Exception as error:
 
   test('find the broker that is there, demand what it can do, work on some types, and cancel the rest', async () => {
     const address = `127.0.0.1:${(await start({ data: { log: 'memory' } })).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 from agenthub import Hub
 
 with Hub("127.0.0.1:1, ${address}", "reviewer", durability="memory") as hub:
@@ -324,7 +321,7 @@ with Hub("${address}", durability="synced") as hub:
 
   test('hear that nobody works on what they ask for', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import logging
 import queue
 from logging.handlers import QueueHandler
@@ -341,7 +338,7 @@ with Hub("${address}", "novice") as hub:
 
   test('hear at once of what could not work', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import datetime
 from agenthub import Hub
 
@@ -357,7 +354,7 @@ async def think(task, job):
 hub = Hub("${address}", "novice")
 attempt(hub.work, "novice", lambda task: task.text())
 attempt(hub.work, "novice", think)
-attempt(hub.publish, "novice", {"since": datetime.date.today()})
+attempt(hub.publish, "novice", {"since": datetime.timedelta(1)})
 attempt(lambda: hub.request("novice", keep_result=True))
 attempt(lambda: hub.request("novice", repeat={"cron": "0 7 * * *"}))
 attempt(lambda: hub.request("novice", id=17))
@@ -372,7 +369,7 @@ attempt(hub.work, "novice", print)
     expect(stdout.trimEnd().split('\n')).toEqual([
       'a handler is called with a task and a job: too many positional arguments',
       'an async handler runs on the event loop: call `work` in a coroutine',
-      'a payload is bytes, text, or what JSON can say: not a date',
+      'payload.since is not JSON-serializable: unsupported type timedelta',
       'keep_result needs an id of your own, by which you ask for the result again',
       'a task that repeats has many results: publish it with a requester, and read its `results`',
       expect.stringMatching(/^id=17: /),
@@ -385,7 +382,7 @@ attempt(hub.work, "novice", print)
 
   test('are told to await a result if to wait for it would stop the loop that has to work on it', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import asyncio
 from agenthub import Hub
 
@@ -409,7 +406,7 @@ asyncio.run(main())
 
   test('never stop the loop that has to finish their work', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import asyncio
 from agenthub import Hub
 
@@ -440,7 +437,7 @@ asyncio.run(main())
 
   test('leave a task to others, as it was, if the loop that has to work on it has ended', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 import asyncio
 import logging
 import queue
@@ -473,7 +470,7 @@ hub.close()
     const broker = await start({ limits: { taskBytes: '1KiB' }, grpc: { maxMessageBytes: '128KiB' } });
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const worker = python?.run('test/support/worker.py', address);
+    const worker = python.run('test/support/worker.py', address);
     const ask = (payload: string) => hub.request({ to: 'patient', payload, backoffMs: 1 });
 
     // The broker refuses the one, and would end the connection because of the other.
@@ -496,7 +493,7 @@ hub.close()
     writeFileSync(certFile, CERTIFICATE);
     writeFileSync(keyFile, KEY);
     const address = `localhost:${(await start({ tls: { certFile, keyFile } })).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import grpc
 from agenthub import Hub
 
@@ -513,7 +510,7 @@ with Hub("${address}", tls=trusted) as hub:
     const { grpcPort } = (await start({ session: { heartbeatMs: '500ms' } })).embedded;
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'asker' });
-    const worker = python?.run('test/support/worker.py', proxy.address);
+    const worker = python.run('test/support/worker.py', proxy.address);
     const stall = (): void => proxy.stall(true);
     const result = await hub.request({ to: 'patient', payload: 'take your time' }, { onProgress: stall });
     expect(result).toMatchObject({ attempts: 1 });
@@ -527,7 +524,7 @@ with Hub("${address}", tls=trusted) as hub:
   test('outlive what handlers do, and end with them', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const worker = python?.run('test/support/worker.py', address);
+    const worker = python.run('test/support/worker.py', address);
     const ask = (payload: string) => hub.request({ to: 'patient', payload, backoffMs: 1 });
     expect((await ask('exit once')).attempts).toBe(2);
     await ask('publish one message twice');
@@ -548,14 +545,14 @@ with Hub("${address}", tls=trusted) as hub:
     await former.publish({ id: 'order-17', to: 'tool', payload: 'array' });
     await former.close();
 
-    const said = await python?.run('test/support/crew.py', address);
-    expect(said?.trimEnd().split('\n').sort()).toEqual(
+    const said = await python.run('test/support/crew.py', address);
+    expect(said.trimEnd().split('\n').sort()).toEqual(
       [
         'busy 1 tool text/plain free',
         'array 1 tool application/json {"vector": [0.5, 1]}',
         'data 1 tool application/json {"model": {"dumped": "json"}, "vector": [0.5, 1]}',
-        'set 1 a payload is bytes, text, or what JSON can say',
-        'nan 1 a payload is bytes, text, or what JSON can say',
+        'set 1 result is not JSON-serializable',
+        'nan 1 result is not JSON-serializable',
         'mute 2 Mute',
         'never 1 no such tool',
         'not JSON 1 json.decoder.JSONDecodeError',
@@ -576,7 +573,7 @@ with Hub("${address}", tls=trusted) as hub:
     const broker = await start();
     const bus = new Program(broker);
     const tasks = await bus.tasks('old', ['chat']);
-    const answer = python!.evaluate(`
+    const answer = python.evaluate(`
 from agenthub import Hub
 
 hub = Hub("127.0.0.1:${broker.embedded.grpcPort}", "asker")
@@ -593,11 +590,11 @@ hub.close()
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'tool' });
     await hub.work('tool', () => 'done');
-    const { stdout } = await python!.evaluate(`
-import agenthub.hub as client
+    const { stdout } = await python.evaluate(`
+from agenthub import Hub, requester
 
-client.GRACE_S = 1
-hub = client.Hub("${address}", "asker")
+requester.GRACE_S = 1
+hub = Hub("${address}", "asker")
 print(hub.request("tool", id="order-17").result(timeout=20).payload)
 print(hub.request("tool", id="order-17").exception(timeout=20))
 hub.close()
@@ -616,16 +613,16 @@ hub.close()
       if (task.text() === 'nonsense') throw new PermanentError('no way');
       return `done ${++done}`;
     });
-    const { stdout } = await python!.evaluate(`
-import agenthub.hub as client
+    const { stdout } = await python.evaluate(`
+from agenthub import Hub, requester
 
-client.REMEMBERED = 1
+requester.REMEMBERED = 1
 for _ in range(2):
-    hub = client.Hub("${address}", "asker")
+    hub = Hub("${address}", "asker")
     for _ in range(2):
         print(hub.request("tool", id="order-17", keep_result=True).result(timeout=20).payload)
         print(hub.request("tool", "nonsense", id="order-18", keep_result=True).exception(timeout=20))
-    print(len(hub._kept), "remembered")
+    print(len(hub._requester._kept), "remembered")
     hub.close()
 `);
     expect(stdout).toBe(`${"b'done 1'\nno way\n".repeat(2)}1 remembered\n`.repeat(2));
@@ -634,23 +631,22 @@ for _ in range(2):
 
   test('look for many kept results with a few threads', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import threading
-import agenthub.hub as client
+from agenthub import Hub, task
+from agenthub.requester import Requester
 
 looks = threading.Semaphore(0)
-
-class Hub(client.Hub):
-    def _look(self, mailbox, task_id):
-        looks.acquire()
-        return super()._look(mailbox, task_id)
+look_up = Requester._look_up
+Requester._look_up = lambda *arguments: looks.acquire() and look_up(*arguments)
 
 with Hub("${address}", "asker") as hub:
+    hub.publish_batch(task("tool", id=str(number), keep_result=True, requester="first") for number in range(100)).result()
     requests = [hub.request("tool", id=str(number), keep_result=True) for number in range(100)]
     while not all(request.accepted for request in requests):
         pass
     print(threading.active_count() < 50)
-    looks.release(1000)
+    looks.release(100_000)
     hub.work("tool", lambda task, job: task.id)
     print(sum(int(request.result(timeout=20).text()) for request in requests))
 `);
@@ -659,7 +655,7 @@ with Hub("${address}", "asker") as hub:
 
   test('use their threads again, as to start one for each task takes long, and end them when they are idle', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import threading
 import time
 from agenthub import Hub, handling
@@ -676,7 +672,7 @@ while any("_work" in thread.name for thread in threading.enumerate()):
 
   test('cancel a task also if its result is kept', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 from agenthub import Hub, TaskFailedError
 
 with Hub("${address}", "chooser") as hub:
@@ -700,7 +696,7 @@ with Hub("${address}", "chooser") as hub:
       auth: { tokens: ['a-token-that-is-known'] },
       limits: { taskBytes: '1KiB' },
     });
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import pickle
 from agenthub import Hub, HubError
 
@@ -727,7 +723,7 @@ refused("a-token-that-is-not-known", "tool", "")
 
   test('say at once what has gathered, as each message takes long, but no more than the broker takes', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import queue
 from agenthub import Hub, task
 from agenthub.v1 import session_pb2
@@ -752,7 +748,7 @@ with Hub("${address}", "asker") as hub:
     await hub.work('inner', () => {
       throw new PermanentError('no idea');
     });
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 from agenthub import Hub
 
 hub = Hub("${address}", "outer")
@@ -770,14 +766,15 @@ hub.close()
     await hub.work('tool', () => 'done');
     await hub.publish({ id: 'order-17', to: 'tool' });
     await hub.close();
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import threading
-import agenthub.hub as client
+import agenthub
+from agenthub import requester
 
-client.GRACE_S = 1
+requester.GRACE_S = 1
 returned = threading.Semaphore(0)
 
-class Hub(client.Hub):
+class Hub(agenthub.Hub):
     def _settle(self, settlement):
         super()._settle(settlement)
         returned.release()
@@ -794,7 +791,7 @@ hub.close()
 
   test('are heard from also if it took them long to get a token', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import threading
 import time
 from agenthub import Hub
@@ -818,7 +815,7 @@ hub.close()
       response.writeHead(404).end();
     });
     await once(proxy.listen(0, '127.0.0.1'), 'listening');
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 from agenthub import Hub
 
 Hub("127.0.0.1:${(proxy.address() as AddressInfo).port}", "patient").wait()
@@ -834,7 +831,7 @@ Hub("127.0.0.1:${(proxy.address() as AddressInfo).port}", "patient").wait()
 
   test('end with Ctrl-C as they do when they are closed', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import signal
 import sys
 import threading
@@ -857,7 +854,7 @@ print("ended")
   test('finish what they work on when they are closed', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const worker = python?.run('test/support/worker.py', address);
+    const worker = python.run('test/support/worker.py', address);
     const end = (): unknown => hub.publish({ to: 'patient', payload: 'end', requester: '' });
     const result = await hub.request({ to: 'patient', payload: 'take your time' }, { onProgress: end });
     expect(result.attempts).toBe(1);
@@ -874,7 +871,7 @@ print("ended")
       while (await isThere());
       return 'done';
     });
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 import threading
 from agenthub import Hub
 
@@ -897,7 +894,7 @@ hub.wait()
   test('leave a task to others if they give it up because it was aborted: what they return is no result', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 from agenthub import Hub
 
 hub = Hub("${address}", "hasty")
@@ -929,7 +926,7 @@ hub.close(grace_s=1)
       begun.resolve();
       return stopped.promise;
     });
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 import threading
 from concurrent.futures import CancelledError
 from agenthub import Hub
@@ -958,7 +955,7 @@ with Hub("${address}", "writer") as hub:
 
   test('end if they can not have a thread for a task, which goes to another one', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 import threading
 from agenthub import Hub
 
@@ -981,7 +978,7 @@ hub.wait()
 
   test('end with the reason if they may not have their mailbox', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 from agenthub import Hub
 
 hub = Hub("${address}", "nosy")
@@ -1004,7 +1001,7 @@ hub.wait()
     const broker = await start({ auth: { policyFile: allow('type:think') } });
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 from agenthub import Hub
 
 hub = Hub("${address}", "thinker")
@@ -1027,7 +1024,7 @@ hub.wait()
 
   test('end with their event loop, and say there why they were refused', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    const { stdout } = await python!.evaluate(`
+    const { stdout } = await python.evaluate(`
 import asyncio
 import signal
 from agenthub import Hub
@@ -1053,7 +1050,7 @@ except KeyboardInterrupt:
   test('leave a broker that drains, and work for it again when it serves', async () => {
     const broker = await start({ session: { heartbeatMs: '1s' } });
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 from agenthub import Hub
 
 hub = Hub("${address}", "thinker")
@@ -1079,7 +1076,7 @@ hub.wait()
     const tokensFile = replacedFile(dir, 'tokens', 'the-former-token');
     const session = { heartbeatMs: '100ms', graceMs: '2s' };
     const address = `127.0.0.1:${(await start({ auth: { tokensFile }, session })).embedded.grpcPort}`;
-    const worker = python!.evaluate(`
+    const worker = python.evaluate(`
 import threading
 from agenthub import Hub
 
@@ -1118,7 +1115,7 @@ hub.wait()
   test('publish again what was refused for a while', async () => {
     const address = `127.0.0.1:${(await start({ limits: { mailboxDepth: 20 } })).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const worker = python?.run('test/support/worker.py', address);
+    const worker = python.run('test/support/worker.py', address);
     const notes = new Set<string>();
     const published = hub.request(
       { to: 'patient', payload: 'publish' },
@@ -1134,7 +1131,7 @@ hub.wait()
   test('may extend their time, and one that hangs keeps neither other tasks waiting nor its program from ending', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
-    const worker = python?.run('test/support/worker.py', address);
+    const worker = python.run('test/support/worker.py', address);
     // As many as it takes at a time.
     const hang = { to: 'patient', payload: 'hang', maxRunMs: 1000, maxAttempts: 1 };
     const hanging = Array.from({ length: 10 }, () => hub.request(hang));
@@ -1150,19 +1147,20 @@ hub.wait()
     const broker = await start();
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
     await broker.stop();
-    await expect(python?.run('examples/python/agent.py', address)).rejects.toMatchObject({
+    await expect(python.run('examples/python/agent.py', address)).rejects.toMatchObject({
       stderr: expect.stringContaining('UNAVAILABLE'),
     });
   });
 
-  (network ? test : test.skip)('with a neural network find an answer that uses other words', async () => {
+  test('with a neural network find an answer that uses other words', async () => {
+    await python.evaluate('import embedder as e; e.hf_hub_download(e.MODEL, "onnx/model_quantized.onnx")');
     const folder = mkdtempSync(join(tmpdir(), 'agenthub-texts-'));
     writeFileSync(join(folder, 'cat.txt'), 'Our cat sleeps on the sofa most of the day, and hunts at night.');
     writeFileSync(
       join(folder, 'flat.txt'),
       'The landlord has the stairs swept once a week, at his own expense.',
     );
-    const args = ['examples/ask.ts', python!.path, 'Who pays for the cleaning?', folder];
+    const args = ['examples/ask.ts', python.path, 'Who pays for the cleaning?', folder];
     const { stdout } = await promisify(execFile)(process.execPath, args);
     expect(stdout).toMatch(/Who pays for the cleaning\?\n\nflat\.txt \(0\.\d\d\): The landlord/);
     rmSync(folder, { recursive: true });

@@ -1,45 +1,36 @@
-"""What a handler gets and may raise, and how it is called."""
+"""What a handler gets, and how it is called."""
 
 import asyncio
+import contextlib
+import contextvars
+import functools
 import inspect
-import logging
 import queue
 import threading
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from typing import Any, ParamSpec, TypeVar
 
-from agenthub.messages import Message, encode
+from agenthub.abort import Aborted, current_abort
+from agenthub.errors import RetryLater
+from agenthub.futures import Answer, running_answer
+from agenthub.logs import log
+from agenthub.messages import Message, checked_text
+from agenthub.session import Session
 from agenthub.v1 import session_pb2
+from agenthub.values import encode
 
-if TYPE_CHECKING:
-    from agenthub.session import Aborted, Session
-
-log = logging.getLogger("agenthub")
+P = ParamSpec("P")
+T = TypeVar("T")
 
 # How long a thread without work stays, in seconds.
 IDLE_S = 10
 
 
-class PermanentError(Exception):
-    """Raised by a handler: the task will never succeed. Any other exception is another attempt later."""
-
-
-class RetryLater(Exception):
-    """Raised by a handler: the model or site is busy. The task comes again in so many seconds, and loses no attempt.
-
-    0, as of a missing header, stands for a second: else it would come at once, again and again.
-    """
-
-    def __init__(self, seconds: float, reason: str = "busy") -> None:
-        # All arguments, as an exception from another process is made of them again.
-        super().__init__(seconds, reason)
-        self.ms = max(1, int(min(seconds if seconds > 0 else 1, 1e6) * 1000))
-
-
 class Job:
     """What a handler can do while it works on a task."""
 
-    def __init__(self, session: "Session", delivery: session_pb2.Delivery, aborted: "Aborted") -> None:
+    def __init__(self, session: Session, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
         self.attempt: int = delivery.attempt
         """Which one this is: 1, 2 …"""
         self._aborted = aborted
@@ -63,7 +54,8 @@ class Job:
 
     def progress(self, percent: float, message: str = "", data: object = None) -> None:
         """Tells who asked how far it is, and what there is so far: whatever a handler may return. Best effort."""
-        payload, content_type = encode(data)
+        payload, content_type = encode(data, "data")
+        checked_text(message, "message")
         update = session_pb2.ProgressUpdate(
             lease=self._lease, percent=int(percent), message=message, payload=payload, content_type=content_type
         )
@@ -75,7 +67,23 @@ class Job:
 
     def extend(self, seconds: float) -> None:
         """Asks for so many seconds more from now on, if the task has `max_run_s`."""
-        self._session._say(extend=[session_pb2.Extend(lease=self._lease, run_ms=int(seconds * 1000))])
+        self._session._extend(self._lease, seconds)
+
+    def bind(self, function: Callable[P, T]) -> Callable[P, T]:
+        """Wraps a function for a thread or thread pool, which does not inherit context variables.
+
+        Requests that the function makes are cancelled with this task, and belong to its trace:
+        `pool.map(job.bind(call_tool), tools)`.
+        """
+        context = contextvars.copy_context()
+        context.run(current_abort.set, self._aborted)
+
+        @functools.wraps(function)
+        def bound(*args: P.args, **kwargs: P.kwargs) -> T:
+            # A copy for each call, because only one thread at a time can enter a context.
+            return context.copy().run(function, *args, **kwargs)
+
+        return bound
 
 
 class Threads:
@@ -93,6 +101,19 @@ class Threads:
             self._calls.put(call)
         else:
             threading.Thread(target=self._work, args=[call], daemon=True).start()
+
+    def submit(self, call: Callable[[], T]) -> Answer[T]:
+        """Like `run`, with an answer for the outcome of the call."""
+        answer: Answer[T] = running_answer()
+
+        def run() -> None:
+            try:
+                answer.set_result(call())
+            except Exception as error:  # noqa: BLE001 - the answer raises it.
+                answer.set_exception(error)
+
+        self.run(run)
+        return answer
 
     def _work(self, call: Callable[[], None]) -> None:
         while True:
@@ -149,10 +170,26 @@ def on_loop(loop: asyncio.AbstractEventLoop, handler: Handler) -> Handler:
             answer.close()
             log.error("nobody can work on %s here, as the event loop has ended: close the hub before it", task.to)
             raise RetryLater(5, "the event loop has ended")
-        running = asyncio.run_coroutine_threadsafe(answer, loop)
-        running.add_done_callback(lambda _: job._aborted.set())
-        job._aborted.wait()
-        running.cancel()
-        return running.result()
+        finished: Future[asyncio.Task[object]] = Future()
+        loop.call_soon_threadsafe(start_task, answer, job._aborted, finished)
+        # Not just until the abort: the handler keeps its slot while it cleans up.
+        result = finished.result().result()
+        if job._aborted.is_set():
+            raise RuntimeError("aborted")
+        return result
 
     return handle
+
+
+def start_task(
+    coroutine: Coroutine[Any, Any, object], aborted: Aborted, finished: Future[asyncio.Task[object]]
+) -> None:
+    """Runs on the event loop. Gives the asyncio task to `finished` when it has ended."""
+    task = asyncio.create_task(coroutine)
+    task.add_done_callback(finished.set_result)
+
+    def cancel() -> None:
+        with contextlib.suppress(RuntimeError):  # The loop is closed.
+            task.get_loop().call_soon_threadsafe(task.cancel)
+
+    aborted.on_set(cancel)

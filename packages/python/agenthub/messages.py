@@ -1,13 +1,14 @@
 """What agents say to each other, and what is said of that."""
 
-import dataclasses
 import json
+import math
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypedDict, Unpack
 
 from google.protobuf import message as protobuf
 
 from agenthub.v1 import broker_pb2, task_pb2
+from agenthub.values import encode
 
 
 class Message:
@@ -66,11 +67,7 @@ class Message:
             if isinstance(value, protobuf.Message):
                 return Message(value) if self.fields.HasField(name) else None
             field = self.fields.DESCRIPTOR.fields_by_name.get(name)
-            if not field or not field.enum_type:
-                return value
-            known = field.enum_type.values_by_number.get(value)
-            # TASK_STATE_QUEUED is "queued".
-            return known.name.rpartition("_")[2].lower() if known else "unknown"
+            return enum_name(self.fields, name) if field and field.enum_type else value
 
     def __reduce__(self) -> tuple[Any, ...]:
         # For other processes. Without this, an object that has no fields yet would look for them in itself.
@@ -97,6 +94,14 @@ class Message:
             error.add_note(f"the payload is not {kind}")
             self.unreadable = error
             raise
+
+
+def enum_name(message: protobuf.Message, name: str) -> str:
+    """The value of an enum field without its prefix: WAIT_CAUSE_NO_WORKER is `no_worker`."""
+    values = message.DESCRIPTOR.fields_by_name[name].enum_type.values_by_number  # type: ignore[union-attr]
+    known = values.get(getattr(message, name))
+    prefix = values[0].name.removesuffix("UNSPECIFIED")
+    return str(known.name.removeprefix(prefix).lower()) if known else "unknown"
 
 
 class Repeat(TypedDict):
@@ -144,12 +149,12 @@ class TaskFields(TypedDict, total=False):
 def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> task_pb2.Task:
     """A task for an agent (`planner`), for whoever has a capability (`type:summarize`), or for all agents (`*`).
 
-    The payload is bytes, text, or anything that JSON can say. Raises TypeError if it is something else, and ValueError
-    if a field is not known, or can't have that value, or `keep_result` has no `id`.
+    The payload is bytes, text, or a JSON-serializable value. Raises TypeError with the path of a part that is not, and
+    ValueError if a field is unknown or invalid, or `keep_result` has no `id`.
     """
     data, content_type = encode(payload)
     capability = mailbox.removeprefix("type:") if mailbox.startswith("type:") else ""
-    made = task_pb2.Task(to=mailbox, payload=data, content_type=content_type, type=capability)
+    made = task_pb2.Task(to=checked_text(mailbox, "mailbox"), payload=data, content_type=content_type, type=capability)
     value: Any
     for name, value in fields.items():
         known: dict[str, Any] = {name: value}
@@ -157,34 +162,30 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
             if name == "priority":
                 known = {name: f"PRIORITY_{str(value).upper()}"}
             elif name.endswith("_s"):
-                known = {f"{name[:-1]}ms": round(value * 1000)}
+                known = {f"{name[:-1]}ms": milliseconds(value)}
+            elif name == "headers":
+                for key, text in (value or {}).items():
+                    checked_text(key, f"the name {key!r}")
+                    checked_text(text, f"headers[{key!r}]")
             made.MergeFrom(task_pb2.Task(**known))
-        except (TypeError, ValueError) as error:
+        except (AttributeError, TypeError, ValueError) as error:
             raise ValueError(f"{name}={value!r}: {error}") from error
     if made.keep_result and not made.id:
         raise ValueError("keep_result needs an id of your own, by which you ask for the result again")
     return made
 
 
-def plain(value: Any) -> Any:
-    """What JSON can say of a Pydantic model, a data class, or an array or tensor."""
-    if hasattr(value, "model_dump"):
-        return value.model_dump(mode="json")
-    if dataclasses.is_dataclass(value):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    if hasattr(value, "tolist"):
-        return value.tolist()
-    raise TypeError(f"not a {type(value).__name__}")
+def milliseconds(seconds: float) -> int:
+    """Rounds a duration. A positive one never becomes 0, which the broker reads as "no limit"."""
+    if not math.isfinite(seconds):
+        raise ValueError("a duration must be a finite number of seconds")
+    return max(1, round(seconds * 1000)) if seconds > 0 else round(seconds * 1000)
 
 
-def encode(content: Any) -> tuple[bytes, str]:
-    """A payload in bytes, and its content type. Raises TypeError if JSON can't say it."""
-    if content is None or isinstance(content, (bytes, bytearray, memoryview)):
-        return bytes(content or b""), ""
-    if isinstance(content, str):
-        return content.encode(errors="replace"), "text/plain"
+def checked_text(text: str, name: str) -> str:
+    """Returns the text. Raises ValueError with `name` if protobuf can't carry it as a string."""
     try:
-        text = json.dumps(content, allow_nan=False, default=plain)
-    except (AttributeError, TypeError, ValueError) as error:
-        raise TypeError(f"a payload is bytes, text, or what JSON can say: {error}") from error
-    return text.encode(), "application/json"
+        task_pb2.Task(id=text)
+    except (TypeError, ValueError) as error:
+        raise ValueError(f"{name} must be valid Unicode text, not {text!r}") from error
+    return text

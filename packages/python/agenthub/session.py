@@ -5,10 +5,8 @@ again.
 """
 
 import asyncio
-import atexit
 import contextlib
 import itertools
-import logging
 import math
 import os
 import queue
@@ -16,18 +14,21 @@ import random
 import struct
 import threading
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator
-from concurrent.futures import Future
-from typing import Any, TypeAlias, TypeVar
-from urllib.parse import unquote
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 import grpc
 
-from agenthub.v1 import broker_pb2_grpc, session_pb2, task_pb2
+from agenthub.abort import Aborted
+from agenthub.errors import HubError, refused, rpc_error
+from agenthub.futures import Answer, running_answer
+from agenthub.logs import log
+from agenthub.outbox import Unanswered
+from agenthub.settings import Settings
+from agenthub.shutdown import cancel_close_at_exit, close_at_exit
+from agenthub.v1 import admin_pb2_grpc, broker_pb2_grpc, session_pb2, task_pb2
 
-log = logging.getLogger("agenthub")
-
-CHANNEL = [
+CHANNEL: list[tuple[str, int | str]] = [
     # Else a new channel goes on with the connection of another one, also if that is dead.
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.max_receive_message_length", -1),
@@ -40,89 +41,39 @@ FINAL = {
     grpc.StatusCode.UNIMPLEMENTED,
 }
 
-CODES: dict[int, grpc.StatusCode] = {code.value[0]: code for code in grpc.StatusCode}
 PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED.value[0]
 # How often to see whether a policy allows a worker again, in milliseconds.
 BARRED_MS = 5000
 
 # How large a frame may become that has several batches.
 FRAME_BYTES = 256 * 1024
+# How long a handler has to stop when it is aborted by `close`, in seconds.
+HEED_S = 5
+# How long a unary call may take, including the wait for a connection, and the pause between its tries, in seconds.
+CALL_S = 30
+CALL_PAUSE_S = 0.25
 
-Token = str | Callable[[], str]
-Tls: TypeAlias = bool | grpc.ChannelCredentials
 
-
-T = TypeVar("T")
-
-
-def later(ms: int, call: Callable[..., None], *args: Any) -> None:
+def later(ms: float, call: Callable[..., None], *args: Any) -> threading.Timer:
     timer = threading.Timer(ms / 1000, call, args)
     # It must not keep the program from ending.
     timer.daemon = True
     timer.start()
-
-
-class HubError(RuntimeError):
-    """Why the broker has refused something. The text says what to do about it."""
-
-    def __init__(self, message: str, code: grpc.StatusCode, field: str = "", limit: str = "") -> None:
-        # All arguments, as an exception from another process is made of them again.
-        super().__init__(message, code, field, limit)
-        self.code = code
-        """Such as PERMISSION_DENIED, INVALID_ARGUMENT or RESOURCE_EXHAUSTED."""
-        self.field = field
-        """What is wrong, such as task.id, if it is a field."""
-        self.limit = limit
-        """The one that was reached, such as limits.taskBytes, if it is one."""
-
-    def __str__(self) -> str:
-        return str(self.args[0])
-
-
-def refused(refusals: Iterable[session_pb2.Refusal], what: str = "") -> HubError:
-    first, *others = refusals
-    message = "; ".join(each.message for each in (first, *others))
-    return HubError(what + message, CODES[first.code], first.field, first.limit)
-
-
-class Answer(Future[T]):
-    """What the broker or an agent will say. With asyncio it can be awaited."""
-
-    def __await__(self) -> Generator[Any, None, T]:
-        return asyncio.wrap_future(self).__await__()
-
-
-class Aborted(threading.Event):
-    """Set when the work on a task is of no use any more. That cancels what its handler has asked others for."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._requests: set[Future[Any]] = set()
-
-    def cancels(self, request: Future[Any]) -> None:
-        self._requests.add(request)
-        request.add_done_callback(self._requests.discard)
-        if self.is_set():
-            request.cancel()
-
-    def set(self) -> None:
-        super().set()
-        for request in list(self._requests):
-            request.cancel()
+    return timer
 
 
 class Session:
     """What is said to the broker and heard from it, over as many connections as it takes."""
 
-    def __init__(self, address: str, client: str, token: Token = "", tls: Tls = False) -> None:
+    def __init__(self, settings: Settings, client: str) -> None:
+        self._settings = settings
         self._client = client
         self._process = os.getpid()
-        self._token = token
-        self._credentials = grpc.ssl_channel_credentials() if tls is True else tls
-        addresses = [each if ":" in each else f"{each}:50051" for each in address.replace(" ", "").split(",")]
         # Not all programs begin with the same broker.
-        self._addresses = itertools.cycle(random.sample(addresses, len(addresses)))
-        self._channel = self._dial(addresses[0])
+        self._addresses = itertools.cycle(random.sample(settings.addresses, len(settings.addresses)))
+        self._channel = self._dial(settings.addresses[0], None)
+        # Why the last connection has ended.
+        self._trouble = ""
         # Where a broker that leaves has sent us, and when to leave it at the latest.
         self._next, self._leave_at = "", math.inf
         self._lock = threading.Condition()
@@ -136,23 +87,55 @@ class Session:
         self._welcomed = False
         self._over = threading.Event()
         self._error: Exception | None = None
-        self._closed = Answer[None]()
-        self._closed.set_running_or_notify_cancel()
+        self._closed: Answer[None] = running_answer()
         self._attachments: dict[int, session_pb2.Attach] = {}
         # Why those that were accepted before are refused now; empty if they are not.
         self._barred: dict[int, str] = {}
-        # The one whose results handlers wait for, also while the session ends.
-        self._replies = 0
         self._closing = False
         # The leases of what is worked on, and what is set when they are not ours any more.
         self._held: dict[bytes, Aborted] = {}
         # What has no answer yet.
-        self._batches: dict[int, tuple[session_pb2.ClientFrame, Answer[Any]]] = {}
+        self._batches: dict[int, Unanswered] = {}
         self._thread = threading.Thread(target=self._run, daemon=True)
+
+    def _open(self) -> None:
+        """Starts to connect in the background."""
         self._thread.start()
         threading.Thread(target=self._beat, daemon=True).start()
         # Else a program that publishes and ends would lose what the broker has not acknowledged yet.
-        atexit.register(self.close)
+        close_at_exit(self.close)
+
+    def _wait_connected(self, timeout_s: float) -> None:
+        """Returns when a broker has welcomed the session. Raises HubError if none does in time, or one refuses it."""
+        with self._lock:
+            self._lock.wait_for(lambda: self._welcomed or self._over.is_set(), timeout_s)
+            if self._over.is_set():
+                raise self._error or RuntimeError("the session is over")
+            if not self._welcomed:
+                addresses, why = ", ".join(self._settings.addresses), self._trouble or "no answer in time"
+                raise HubError(f"no broker at {addresses}: {why}", grpc.StatusCode.UNAVAILABLE)
+
+    def _call(self, method: Callable[[], Callable[..., Any]], request: object) -> Any:
+        """Makes a read-only unary call, also across a reconnect. `method` gives the stub's current method."""
+        self._check_process()
+        deadline = time.monotonic() + CALL_S
+        while True:
+            self._wait_connected(deadline - time.monotonic())
+            try:
+                return method()(request, metadata=self._metadata, timeout=CALL_S)
+            except grpc.RpcError as error:
+                failure = rpc_error(error)
+            except ValueError:
+                failure = HubError("the connection has ended", grpc.StatusCode.UNAVAILABLE)
+            transient = failure.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
+            if not transient or time.monotonic() > deadline:
+                raise failure
+            self._over.wait(CALL_PAUSE_S)
+
+    def cancel(self, mailbox: str, task_id: str) -> Answer[str]:
+        """Cancels a task, also one that repeats. The answer is `cancelled`, `too_late` or `not_found`."""
+        call = session_pb2.CancelCall(mailbox=mailbox, task_id=task_id, reason=f"cancelled by {self._client}")
+        return self._insist(session_pb2.ClientFrame(cancel=[call]))
 
     def wait(self) -> None:
         """Returns when the session was closed, also by Ctrl-C; raises what the broker has ended it with for good."""
@@ -177,22 +160,19 @@ class Session:
         What is left goes to others, and its handlers have five seconds to heed `job.aborted`. The end of the program
         closes it, too. On an event loop it returns at once, as to wait would stop async handlers.
         """
-        atexit.unregister(self.close)
+        cancel_close_at_exit(self.close)
         if os.getpid() != self._process:
             return
         with self._lock:
             self._closing = True
-            leaving = [number for number in self._attachments if number != self._replies]
-            self._say(detach=[session_pb2.Detach(attachment=number) for number in leaving])
-            for number in leaving:
-                del self._attachments[number]
+            self._stop_workers()
         if asyncio._get_running_loop():
             threading.Thread(target=self.close, args=[grace_s]).start()
             return
         with self._lock:
-            for seconds in grace_s, 5:
+            for seconds in grace_s, HEED_S:
                 self._lock.wait_for(lambda: self._over.is_set() or not (self._held or self._batches), seconds)
-                for aborted in self._held.values():
+                for aborted in list(self._held.values()):
                     aborted.set()
             self._over.set()
             self._say(goodbye=True)
@@ -200,10 +180,15 @@ class Session:
         self._thread.join(5)
         self._channel.close()
 
-    def _dial(self, address: str) -> grpc.Channel:
-        if self._credentials:
-            return grpc.secure_channel(address, self._credentials, CHANNEL)
-        return grpc.insecure_channel(address, CHANNEL)
+    def _dial(self, address: str, credentials: grpc.ChannelCredentials | None) -> grpc.Channel:
+        if not credentials:
+            return grpc.insecure_channel(address, CHANNEL)
+        name = self._settings.server_name
+        override = [("grpc.ssl_target_name_override", name)] if name else []
+        return grpc.secure_channel(address, credentials, [*CHANNEL, *override])
+
+    def _stop_workers(self) -> None:
+        """For who works: the session is about to close. Must not wait for anything."""
 
     def _delivered(self, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
         """For who works: must not wait for anything."""
@@ -219,15 +204,21 @@ class Session:
     def _say(self, **fields: Any) -> None:
         self._out.put(session_pb2.ClientFrame(**fields))
 
+    def _detach(self, attachment: int) -> None:
+        if self._attachments.pop(attachment, None):
+            self._say(detach=[session_pb2.Detach(attachment=attachment)])
+
+    def _extend(self, lease: bytes, seconds: float) -> None:
+        """Restarts the time limit of a task that has one. 0 stands for the task's own limit."""
+        self._say(extend=[session_pb2.Extend(lease=lease, run_ms=int(seconds * 1000))])
+
     def _insist(self, frame: session_pb2.ClientFrame) -> Answer[Any]:
         """Says a batch, or a cancellation, until it is answered, also on new connections.
 
         The future has the ack, or raises why something was refused.
         """
         self._check_process()
-        future = Answer[Any]()
-        # Who cancels it would not take it back.
-        future.set_running_or_notify_cancel()
+        future = running_answer()
         with self._lock:
             number = next(self._numbers)
             for publish in frame.publish:
@@ -239,19 +230,35 @@ class Session:
             if self._over.is_set():
                 future.set_exception(self._error or RuntimeError("the session is over"))
             else:
-                self._batches[number] = frame, future
+                self._batches[number] = Unanswered(frame, future)
                 self._repeat(number)
         return future
 
     def _counts(self, lease: bytes) -> bool:
         """Whether to fail now is an attempt. What was aborted, or is left at the end, goes to others as it was."""
-        return lease in self._held and not self._closing
+        aborted = self._held.get(lease)
+        return aborted is not None and not aborted.is_set() and not self._closing
 
     def _settle(self, settlement: session_pb2.Settlement) -> None:
         with self._lock:
-            if settlement.HasField("completed") or self._counts(settlement.lease):
+            lease = settlement.lease
+            is_final = settlement.HasField("completed") or self._counts(lease)
+            if is_final:
                 self._insist(session_pb2.ClientFrame(settle=[session_pb2.Settle(settlements=[settlement])]))
-            self._held.pop(settlement.lease, None)
+            if not is_final or lease not in self._held:
+                self._release(lease)
+            self._held.pop(lease, None)
+            self._lock.notify_all()
+
+    def _release(self, lease: bytes) -> None:
+        """Hands a task back untouched. For an aborted lease, that frees its slot in the broker's throttle.
+
+        Sent once, and its ack is ignored: the broker also releases a lease that the session does not list any more.
+        """
+        with self._lock:
+            self._held.pop(lease, None)
+            released = session_pb2.Settlement(lease=lease, released=session_pb2.Released())
+            self._say(settle=[session_pb2.Settle(batch=next(self._numbers), settlements=[released])])
             self._lock.notify_all()
 
     def _repeat(self, number: int) -> None:
@@ -259,14 +266,14 @@ class Session:
             # Before it is welcome, nobody knows how much the broker takes at once.
             if not self._welcomed or number not in self._batches:
                 return
-            frame, future = self._batches[number]
-            size, most = frame.ByteSize(), self._limits.frame_bytes
+            unanswered = self._batches[number]
+            size, most = unanswered.frame.ByteSize(), self._limits.frame_bytes
             if size <= most:
-                self._out.put(frame)
+                self._out.put(unanswered.next_try())
             else:
                 # The broker would end the connection, and the next one as well.
                 del self._batches[number]
-                future.set_exception(ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {most}"))
+                unanswered.answer.set_exception(ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {most}"))
 
     def _run(self) -> None:
         try:
@@ -285,17 +292,16 @@ class Session:
 
     def _ended(self, error: Exception) -> None:
         self._abort(list(self._held))
-        for _, future in self._batches.values():
-            future.set_exception(error)
+        for unanswered in self._batches.values():
+            unanswered.answer.set_exception(error)
         self._lock.notify_all()
 
     def _talk(self) -> None:
         pause = 0.1
-        told = ""
         while stream := self._connect():
             try:
                 for frame in stream:
-                    pause, told = 0.1, ""
+                    pause, self._trouble = 0.1, ""
                     self._heard = time.monotonic()
                     with self._lock:
                         self._hear(frame)
@@ -303,18 +309,18 @@ class Session:
                 if self._over.is_set():
                     return
                 # A broker may be away for an hour.
-                if told != (told := f"{error.code().name}: {error.details()}"):
-                    log.warning("the connection to %s has ended: %s", self._at, told)
-                details = {each.key: unquote(str(each.value)) for each in error.trailing_metadata() or ()}
-                field, limit = details.get("agenthub-field", ""), details.get("agenthub-limit", "")
+                if self._trouble != (trouble := f"{error.code().name}: {error.details()}"):
+                    self._trouble = trouble
+                    log.warning("the connection to %s has ended: %s", self._at, trouble)
+                failure = rpc_error(error)
                 expired = self._welcomed and error.code() == grpc.StatusCode.UNAUTHENTICATED
                 # A proxy that has no broker just now answers with HTTP 404, for example: that is no refusal.
                 proxied = "http2 header" in (error.details() or "")
-                if error.code() == grpc.StatusCode.ABORTED or field == "hello.session_id":
+                if error.code() == grpc.StatusCode.ABORTED or failure.field == "hello.session_id":
                     # The session is somebody else's now: begin a new one.
                     self._id = ""
                 elif error.code() in FINAL and not expired and not proxied:
-                    self._error = HubError(error.details() or "", error.code(), field, limit)
+                    self._error = failure
                     return
             finally:
                 # gRPC's thread, which waits for what to send, ends as well.
@@ -322,21 +328,21 @@ class Session:
             self._over.wait(pause * random.uniform(0.5, 1))
             pause = min(2 * pause, 5)
 
-    def _current_token(self) -> str:
-        while callable(self._token) and not self._over.is_set():
+    def _current_credentials(self) -> tuple[str, grpc.ChannelCredentials | None]:
+        while not self._over.is_set():
             try:
-                return self._token().strip()
+                return self._settings.token().strip(), self._settings.credentials()
             except Exception:
                 if not self._incarnation:
                     raise
-                # Its file is just being replaced, for example. The session outlives that.
-                log.warning("there is no token now", exc_info=True)
+                # A file is just being replaced, for example. The session outlives that.
+                log.warning("the token or the certificates can't be read now", exc_info=True)
                 self._over.wait(1)
-        return "" if callable(self._token) else self._token
+        return "", None
 
     def _connect(self) -> Iterable[session_pb2.ServerFrame] | None:
         """Opens a stream, unless the session is over, and says first what the broker may not know."""
-        token = self._current_token()
+        token, credentials = self._current_credentials()
         with self._lock:
             if self._over.is_set():
                 return None
@@ -354,11 +360,13 @@ class Session:
             self._say(hello=hello, attach=self._attachments.values())
             self._channel.close()
             self._at = self._next or next(self._addresses)
-            self._channel = self._dial(self._at)
+            self._channel = self._dial(self._at, credentials)
             # If that one can't be reached, our own addresses count again.
             self._next, self._leave_at = "", math.inf
             self._broker = broker_pb2_grpc.BrokerStub(self._channel)
-            self._metadata = [("authorization", f"Bearer {token}")] if token else []
+            self._admin = admin_pb2_grpc.AdminStub(self._channel)
+            metadata = {"authorization": token and f"Bearer {token}", "agenthub-namespace": self._settings.namespace}
+            self._metadata = [(name, value) for name, value in metadata.items() if value]
             stream: Iterable[session_pb2.ServerFrame]
             stream = self._broker.Connect(self._frames(self._out), metadata=self._metadata)
             return stream
@@ -394,7 +402,7 @@ class Session:
 
     def _leases(self) -> list[bytes]:
         """Those that are worked on, and those whose end is not acknowledged."""
-        settles = [settle for frame, _ in self._batches.values() for settle in frame.settle]
+        settles = [settle for each in self._batches.values() for settle in each.frame.settle]
         return [*self._held, *(settle.settlements[0].lease for settle in settles)]
 
     def _hear(self, frame: session_pb2.ServerFrame) -> None:
@@ -407,6 +415,7 @@ class Session:
                 self._abort(list(self._held))
             for number in list(self._batches):
                 self._repeat(number)
+            self._lock.notify_all()
         for attached in frame.attached:
             attach = self._attachments.get(attached.attachment)
             if attach:
@@ -419,20 +428,22 @@ class Session:
             if answer.refusal.retry_after_ms:
                 later(answer.refusal.retry_after_ms, self._repeat, answer.call)
             elif answer.call in self._batches:
-                _, future = self._batches.pop(answer.call)
+                future = self._batches.pop(answer.call).answer
                 if answer.outcome:
                     future.set_result(session_pb2.CancelOutcome.Name(answer.outcome)[len("CANCEL_OUTCOME_") :].lower())
                 else:
                     future.set_exception(refused([answer.refusal]))
                 self._lock.notify_all()
         self._abort([abort.lease for abort in frame.abort])
+        # Before the deliveries, because the last report of a task may share a frame with its result.
+        for progress in frame.progress:
+            self._progressed(progress)
         for delivery in frame.delivery:
-            # What comes after the detach goes back with the session.
             if delivery.attachment in self._attachments:
                 aborted = self._held[delivery.lease] = Aborted()
                 self._delivered(delivery, aborted)
-        for progress in frame.progress:
-            self._progressed(progress)
+            else:  # It has crossed the detach.
+                self._release(delivery.lease)
         if frame.go_away.draining:
             # It takes no more tasks. If it names no other broker, there may be none: then end first what we can.
             patience_s = 0 if frame.go_away.address else 0.8 * frame.go_away.deadline_ms / 1000
@@ -464,15 +475,19 @@ class Session:
                 self._say(attach=[attach])
 
     def _acknowledged(self, ack: session_pb2.PublishAck | session_pb2.SettleAck) -> None:
+        if not (unanswered := self._batches.get(ack.batch)):
+            return
         if retry_ms := max((refusal.retry_after_ms for refusal in ack.refused), default=0):
+            if isinstance(ack, session_pb2.PublishAck):
+                unanswered.refused_for_now(ack)
             later(retry_ms, self._repeat, ack.batch)
-        elif ack.batch in self._batches:
-            _, future = self._batches.pop(ack.batch)
-            if ack.refused:
-                future.set_exception(refused(ack.refused))
-            else:
-                future.set_result(ack)
-            self._lock.notify_all()
+            return
+        del self._batches[ack.batch]
+        if ack.refused:
+            unanswered.answer.set_exception(refused(ack.refused))
+        else:
+            unanswered.answer.set_result(unanswered.accepted(ack) if isinstance(ack, session_pb2.PublishAck) else ack)
+        self._lock.notify_all()
 
     def _abort(self, leases: Iterable[bytes]) -> None:
         for lease in leases:

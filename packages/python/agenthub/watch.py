@@ -1,18 +1,16 @@
 """To see what other agents do."""
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Iterable
 from typing import Self
 
 import grpc
 
+from agenthub.logs import log
 from agenthub.messages import Message
 from agenthub.session import FINAL, Session
 from agenthub.v1 import broker_pb2
-
-log = logging.getLogger("agenthub")
 
 # How long to wait before asking for further events, and how often to see whether a policy allows it again, in seconds.
 PAUSE_S = 0.25

@@ -1,0 +1,41 @@
+"""The abort signal of a running task, and its propagation to sub-tasks."""
+
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextvars import ContextVar
+from typing import Any
+
+
+class Aborted(threading.Event):
+    """Set when the result of a task is no longer wanted."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        # An ordered set. Whoever removes a callback calls it, so each runs once without a lock.
+        self._callbacks: dict[Callable[[], object], bool] = {}
+
+    def on_set(self, callback: Callable[[], object]) -> None:
+        """Calls `callback` once when the event is set, or at once if it is set already. It must not block."""
+        self._callbacks[callback] = True
+        if self.is_set():
+            self._call(callback)
+
+    def cancels(self, future: Future[Any]) -> None:
+        """Cancels the future when the event is set."""
+        self.on_set(future.cancel)
+        future.add_done_callback(lambda _: self._callbacks.pop(future.cancel, False))
+
+    def set(self) -> None:
+        """Sets the event, and calls the callbacks in the order of their registration."""
+        super().set()
+        for callback in self._callbacks.copy():
+            self._call(callback)
+
+    def _call(self, callback: Callable[[], object]) -> None:
+        if self._callbacks.pop(callback, False):
+            callback()
+
+
+current_abort: ContextVar[Aborted | None] = ContextVar("agenthub.current_abort", default=None)
+"""The signal of the task whose handler is running. Requests made in this context are its sub-tasks."""

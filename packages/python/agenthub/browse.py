@@ -1,0 +1,191 @@
+"""Read-only views of tasks and agents."""
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Literal, TypeVar, get_args
+
+import grpc
+
+from agenthub.errors import HubError
+from agenthub.logs import log
+from agenthub.messages import Message, Repeat, enum_name
+from agenthub.session import Session
+from agenthub.v1 import admin_pb2, broker_pb2
+
+T = TypeVar("T")
+
+ListedState = Literal["queued", "delayed", "running", "dead", "succeeded", "cancelled"]
+
+
+@dataclass(frozen=True)
+class TaskInfo:
+    """What the broker knows about a task. Times are in Unix milliseconds, and None if there is none."""
+
+    id: str
+    mailbox: str
+    state: str
+    """queued, delayed, running, succeeded, failed, cancelled, expired, dead, delivered, or finished (outcome unknown)."""
+    type: str
+    requester: str
+    priority: str
+    attempts: int
+    max_attempts: int
+    accepted_at_ms: int
+    not_before_ms: int | None
+    deadline_ms: int | None
+    session_id: str
+    executor: str
+    """The agent that holds the task, or that made the last attempt of a dead letter."""
+    held_since_ms: int | None
+    waits_for: str | None
+    """Why a queued or delayed task waits: a `WaitCause` of broker.proto, such as `no_worker` or `backoff`."""
+    repeat: Repeat | None
+    dead_reason: str
+    dead_error: str
+    dead_stack: str
+    dead_at_ms: int | None
+    payload_bytes: int
+    shard: int
+    progress: Message | None
+    task: Message | None
+    """The task itself, if `include_task` was set."""
+    result: Message | None
+    """The result, if `include_result` was set and the result is kept."""
+
+
+@dataclass(frozen=True)
+class AgentInfo:
+    """One attachment of an agent to a mailbox."""
+
+    agent: str
+    mailbox: str
+    types: tuple[str, ...]
+    """The task types that it accepts. Empty means all."""
+    listener: bool
+    window: int
+    """How many tasks it takes at a time."""
+    in_flight: int
+    connected: bool
+    session_id: str
+    client: str
+    peer: str
+    attached_at_ms: int
+
+
+class Listing(Iterator[T], AsyncIterator[T]):
+    """An iterator for `for` and `async for` that loads a page when the previous one has been read."""
+
+    def __init__(self, load: Callable[[str], tuple[Iterable[T], str]]) -> None:
+        self._load = load
+        self._items: deque[T] = deque()
+        # None after the last page.
+        self._token: str | None = ""
+
+    def __next__(self) -> T:
+        if not self._fill():
+            raise StopIteration
+        return self._items.popleft()
+
+    async def __anext__(self) -> T:
+        if not self._items and not await asyncio.to_thread(self._fill):
+            raise StopAsyncIteration
+        return self._items.popleft()
+
+    def _fill(self) -> bool:
+        while not self._items and self._token is not None:
+            items, token = self._load(self._token)
+            self._items.extend(items)
+            self._token = token or None
+        return bool(self._items)
+
+
+def get_task(session: Session, query: broker_pb2.GetTaskRequest) -> TaskInfo | None:
+    """The task, or None if the broker does not know it."""
+    try:
+        found = session._call(lambda: session._broker.GetTask, query)
+    except HubError as error:
+        if error.code == grpc.StatusCode.NOT_FOUND:
+            return None
+        raise
+    return task_info(found.task, Message(found.result) if found.HasField("result") else None)
+
+
+def list_tasks(session: Session, query: broker_pb2.ListTasksRequest) -> Listing[TaskInfo]:
+    """All pages of the query."""
+
+    def load(token: str) -> tuple[Iterable[TaskInfo], str]:
+        query.page_token = token
+        page = session._call(lambda: session._broker.ListTasks, query)
+        if page.missing_pools:
+            log.warning("some tasks are not listed, because these pools have no broker: %s", page.missing_pools)
+        return map(task_info, page.tasks), page.next_page_token
+
+    return Listing(load)
+
+
+def list_agents(session: Session, query: admin_pb2.ListAgentsRequest) -> Listing[AgentInfo]:
+    """All pages of the query."""
+
+    def load(token: str) -> tuple[Iterable[AgentInfo], str]:
+        query.page_token = token
+        page = session._call(lambda: session._admin.ListAgents, query)
+        return map(agent_info, page.agents), page.next_page_token
+
+    return Listing(load)
+
+
+def state_names(states: Iterable[str]) -> list[str]:
+    """The states as broker.proto names them. Raises ValueError for an unknown one."""
+    names = [f"TASK_STATE_{state}".upper() for state in states]
+    if not set(names).issubset(broker_pb2.TaskState.keys()):
+        raise ValueError(f"states must be a list of {', '.join(get_args(ListedState))}, not {states!r}")
+    return names
+
+
+def task_info(view: broker_pb2.TaskView, result: Message | None = None) -> TaskInfo:
+    repeat = Repeat(cron=view.repeat.cron, time_zone=view.repeat.time_zone or "UTC")
+    return TaskInfo(
+        id=view.id,
+        mailbox=view.mailbox,
+        state=enum_name(view, "state"),
+        type=view.type,
+        requester=view.requester,
+        priority=enum_name(view, "priority") if view.priority else "medium",
+        attempts=view.attempts,
+        max_attempts=view.max_attempts,
+        accepted_at_ms=view.accepted_at_ms,
+        not_before_ms=view.not_before_ms or None,
+        deadline_ms=view.deadline_ms or None,
+        session_id=view.session_id,
+        executor=view.executor,
+        held_since_ms=view.held_since_ms or None,
+        waits_for=enum_name(view, "waits_for") if view.waits_for else None,
+        repeat=repeat if view.HasField("repeat") else None,
+        dead_reason=view.dead_reason,
+        dead_error=view.dead_error,
+        dead_stack=view.dead_stack,
+        dead_at_ms=view.dead_at_ms or None,
+        payload_bytes=view.payload_bytes,
+        shard=view.shard,
+        progress=Message(view.progress) if view.HasField("progress") else None,
+        task=Message(view.task) if view.HasField("task") else None,
+        result=result,
+    )
+
+
+def agent_info(view: admin_pb2.AgentView) -> AgentInfo:
+    return AgentInfo(
+        agent=view.agent,
+        mailbox=view.mailbox,
+        types=tuple(view.types),
+        listener=view.listener,
+        window=view.window,
+        in_flight=view.in_flight,
+        connected=view.connected,
+        session_id=view.session_id,
+        client=view.client,
+        peer=view.peer,
+        attached_at_ms=view.attached_at_ms,
+    )

@@ -1,0 +1,55 @@
+"""A future for both threads and asyncio."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Generator
+from concurrent.futures import Future
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+class Answer(Future[T]):
+    """A reply of the broker or of an agent. It can also be awaited, and passed to `asyncio.wait`."""
+
+    _done_callbacks: list[Callable[[Future[T]], object]]
+
+    def __await__(self) -> Generator[Any, None, T]:
+        return asyncio.wrap_future(self).__await__()
+
+    def add_done_callback(self, fn: Callable[[Future[T]], object]) -> None:
+        """Calls `fn(future)` when the future is done, in the thread that completes it."""
+        loop = asyncio._get_running_loop()
+        # `asyncio.wait` does not wrap its arguments, and its callback is not thread-safe.
+        if loop and getattr(fn, "__module__", None) == asyncio.wait.__module__:
+            fn = LoopCallback(loop, fn)
+        super().add_done_callback(fn)
+
+    def remove_done_callback(self, fn: Callable[[Future[T]], object]) -> int:
+        """Removes a callback, and returns how often it was registered."""
+        with self._condition:
+            callbacks = self._done_callbacks
+            self._done_callbacks = [
+                each for each in callbacks if (each.callback if isinstance(each, LoopCallback) else each) != fn
+            ]
+            return len(callbacks) - len(self._done_callbacks)
+
+
+def running_answer() -> Answer[Any]:
+    """An answer that can't be cancelled, for an operation that can't be taken back."""
+    answer = Answer[Any]()
+    answer.set_running_or_notify_cancel()
+    return answer
+
+
+@dataclass(frozen=True)
+class LoopCallback:
+    """A done callback that must run on its event loop."""
+
+    loop: asyncio.AbstractEventLoop
+    callback: Callable[[Any], object]
+
+    def __call__(self, future: Future[Any]) -> None:
+        with contextlib.suppress(RuntimeError):  # The loop is closed.
+            self.loop.call_soon_threadsafe(self.callback, future)

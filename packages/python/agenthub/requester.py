@@ -1,0 +1,212 @@
+"""Matches results and progress to the requests that wait for them."""
+
+import threading
+import uuid
+from collections import deque
+from concurrent.futures import CancelledError, Future
+from dataclasses import dataclass, field
+from functools import partial
+
+import grpc
+
+from agenthub.abort import current_abort
+from agenthub.errors import RetryLater, TaskFailedError
+from agenthub.handling import Job
+from agenthub.logs import log
+from agenthub.messages import Message
+from agenthub.polling import Polled, Poller
+from agenthub.progress import LatestProgress
+from agenthub.publishing import PublishAck, Publisher
+from agenthub.request import Request
+from agenthub.session import Session
+from agenthub.tracing import Span, Traces
+from agenthub.v1 import broker_pb2, task_pb2
+
+# How long the result of a task that has ended may take to arrive, in seconds.
+GRACE_S = 30
+# How many requests that got a kept result are remembered.
+REMEMBERED = 10_000
+OVER = {
+    broker_pb2.TASK_STATE_SUCCEEDED,
+    broker_pb2.TASK_STATE_FAILED,
+    broker_pb2.TASK_STATE_CANCELLED,
+    broker_pb2.TASK_STATE_EXPIRED,
+    broker_pb2.TASK_STATE_DEAD,
+    broker_pb2.TASK_STATE_FINISHED,
+}
+
+# A mailbox and a task id.
+Key = tuple[str, str]
+
+
+@dataclass(eq=False)
+class Pending:
+    """A published task whose result has not arrived."""
+
+    key: Key
+    keep_result: bool
+    # The requests that wait for it, each with its span. Empty if all were cancelled.
+    requests: dict[Request, Span] = field(default_factory=dict)
+    accepted: bool = False
+    progress: LatestProgress = field(default_factory=LatestProgress)
+
+
+class Requester:
+    """The requests of one agent. Its state is guarded by the lock of the session."""
+
+    def __init__(self, session: Session, publisher: Publisher, traces: Traces, agent: str) -> None:
+        self._session = session
+        self._lock = session._lock
+        self._publisher = publisher
+        self._traces = traces
+        self._agent = agent
+        self._pending: dict[Key, Pending] = {}
+        self._poller = Poller()
+        # Tasks whose result was polled. It may arrive a second time, by delivery.
+        self._kept: deque[Key] = deque(maxlen=REMEMBERED)
+        # Mailboxes that nobody worked on, as the log says once.
+        self._unserved: set[str] = set()
+
+    def start(self) -> None:
+        """Starts the search for results that will never arrive."""
+        threading.Thread(target=self._watch, daemon=True).start()
+
+    def ask(self, task: task_pb2.Task, request: Request) -> None:
+        """Publishes the task, unless another request waits for it already, and completes `request` with its result."""
+        id_is_generated = not task.id
+        task.id, task.requester = task.id or uuid.uuid4().hex, self._agent
+        key = task.to, task.id
+        span = self._traces.request(task)
+        with self._lock:
+            pending = self._pending.get(key)
+            if pending and pending.requests:
+                pending.requests[request] = span
+                request.accepted = pending.accepted
+                if pending.progress.report:
+                    request.report(Message(pending.progress.report))
+            else:
+                pending = self._pending[key] = Pending(key, task.keep_result, {request: span})
+                with span.activate():
+                    ack = self._publisher.publish(task, id_is_generated=id_is_generated)
+                ack.add_done_callback(partial(self._published, pending))
+        request.add_done_callback(lambda _: self._forget(pending, request))
+        if aborted := current_abort.get():
+            aborted.cancels(request)
+
+    def answered(self, result: Message, job: Job) -> None:
+        """The handler of the agent's reply mailbox."""
+        key = result.to, result.task_id
+        pending = self._pending.get(key)
+        if pending is None and key not in self._kept:
+            # Another program of this agent may wait for it, or this one may ask again. Then it must come before `_watch`
+            # gives up.
+            raise RetryLater(min(2**job.attempt, GRACE_S / 2), "nobody here has asked for it")
+        # A result without an outcome is an interim status from an agent of the event bus.
+        if pending and result.outcome != "unspecified":
+            self._end(pending, result)
+
+    def progressed(self, progress: task_pb2.Progress) -> None:
+        """Takes a report that the broker has pushed."""
+        if pending := self._pending.get((progress.to, progress.task_id)):
+            self._report(pending, progress, polled=False)
+
+    def fail_all(self, error: Exception) -> None:
+        """Ends all requests, because the session is over."""
+        for pending in list(self._pending.values()):
+            self._end(pending, error)
+
+    def _published(self, pending: Pending, ack: Future[PublishAck]) -> None:
+        if error := ack.exception():
+            self._end(pending, error)
+            return
+        with self._lock:
+            pending.accepted = True
+            for request in pending.requests:
+                request.accepted = True
+            self._cancel_if_abandoned(pending)
+        if ack.result().duplicate is not False:
+            # The broker pushes progress and the result only to the session that published the id first.
+            self._poller.add(partial(self._poll, pending))
+
+    def _forget(self, pending: Pending, request: Request) -> None:
+        """A request that is done and still listed was cancelled."""
+        with self._lock:
+            if span := pending.requests.pop(request, None):
+                span.end(CancelledError())
+                self._cancel_if_abandoned(pending)
+
+    def _cancel_if_abandoned(self, pending: Pending) -> None:
+        # Whoever has the result kept may ask again, and a cancelled task would never have one.
+        is_wanted = pending.requests or pending.keep_result
+        if not is_wanted and pending.accepted and self._pending.get(pending.key) is pending:
+            self._session.cancel(*pending.key)
+
+    def _report(self, pending: Pending, progress: task_pb2.Progress, *, polled: bool) -> bool:
+        with self._lock:
+            if is_new := pending.progress.accept(progress, polled=polled):
+                for request in pending.requests:
+                    request.report(Message(progress))
+            return is_new
+
+    def _end(self, pending: Pending, outcome: Message | BaseException) -> None:
+        with self._lock:
+            if self._pending.get(pending.key) is pending:
+                del self._pending[pending.key]
+            requests, pending.requests = pending.requests, {}
+        if isinstance(outcome, Message) and outcome.outcome not in ("succeeded", "delivered"):
+            outcome = TaskFailedError(outcome)
+        for request, span in requests.items():
+            if isinstance(outcome, Message):
+                span.answered(outcome)
+            span.end(outcome if isinstance(outcome, BaseException) else None)
+            request.end(outcome)
+
+    def _poll(self, pending: Pending) -> Polled:
+        if not pending.requests:
+            return Polled.FINISHED
+        before = pending.progress.report
+        self._look_up(pending)
+        return Polled.UNCHANGED if pending.progress.report is before else Polled.CHANGED
+
+    def _watch(self) -> None:
+        """Ends requests that would wait for ever: a result is given once, and a broker in memory forgets its tasks."""
+        missed: set[Pending] = set()
+        pause = GRACE_S / 6
+        while not self._session._over.wait(pause):
+            pause = GRACE_S
+            before, missed = missed, set()
+            for pending in list(self._pending.values()):
+                if pending.accepted and (why := self._diagnose(pending)):
+                    missed.add(pending)
+                    if pending in before:
+                        mailbox, task_id = pending.key
+                        self._end(pending, RuntimeError(f"task {task_id} for {mailbox} {why}"))
+
+    def _diagnose(self, pending: Pending) -> str:
+        """Why no result will come, unless it is on its way; or ''."""
+        found = self._look_up(pending)
+        if isinstance(found, grpc.StatusCode):
+            return "is lost: ask again" if found == grpc.StatusCode.NOT_FOUND else ""
+        mailbox, _ = pending.key
+        if found.waits_for == broker_pb2.WAIT_CAUSE_NO_WORKER and mailbox not in self._unserved:
+            self._unserved.add(mailbox)
+            log.warning("a request waits, because nobody works on %s", mailbox)
+        return "has ended, and its result was taken before: choose another id" if found.state in OVER else ""
+
+    def _look_up(self, pending: Pending) -> broker_pb2.TaskView | grpc.StatusCode:
+        """Passes on the task's progress and kept result. Returns the task, or why it could not be read."""
+        mailbox, task_id = pending.key
+        query = broker_pb2.GetTaskRequest(mailbox=mailbox, task_id=task_id, include_result=True)
+        try:
+            found: broker_pb2.GetTaskResponse
+            found = self._session._broker.GetTask(query, metadata=self._session._metadata, timeout=10)
+        except grpc.RpcError as error:
+            return error.code()
+        except ValueError:  # There is no connection now.
+            return grpc.StatusCode.UNAVAILABLE
+        if found.task.HasField("progress"):
+            self._report(pending, found.task.progress, polled=True)
+        if found.HasField("result"):
+            self._kept.append(pending.key)
+            self._end(pending, Message(found.result))
+        return found.task

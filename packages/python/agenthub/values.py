@@ -1,0 +1,111 @@
+"""Encodes payloads, results and progress data. A value keeps its content, or is refused with its path."""
+
+import dataclasses
+import datetime
+import json
+import math
+from collections.abc import Mapping
+from decimal import Decimal
+from enum import Enum
+from pathlib import PurePath
+from typing import Any
+from uuid import UUID
+
+from agenthub.models import dump_model, input_key
+from agenthub.paths import Unencodable, descend
+
+
+def encode(content: object, name: str = "payload") -> tuple[bytes, str]:
+    """The content in bytes, and its content type. Raises TypeError with a path that begins with `name`."""
+    if content is None or isinstance(content, (bytes, bytearray, memoryview)):
+        return bytes(content or b""), ""
+    try:
+        if isinstance(content, str):
+            return content.encode(), "text/plain"
+        return json.dumps(to_json(content, set()), allow_nan=False).encode(), "application/json"
+    except Unencodable as error:
+        raise TypeError(f"{name}{error.path} is not JSON-serializable: {error}") from error.__cause__
+    except UnicodeEncodeError as error:
+        raise TypeError(f"{name} is not valid Unicode: lone surrogate at index {error.start}") from None
+    except (RecursionError, ValueError) as error:
+        raise TypeError(f"{name} is not JSON-serializable: {error}") from None
+
+
+def to_json(value: Any, parents: set[int]) -> Any:
+    """Converts a value to what `json.dumps` takes. `parents` has the ids of the containers around it."""
+    if isinstance(value, float) and not math.isfinite(value) or isinstance(value, Decimal) and not value.is_finite():
+        raise Unencodable(f"{value} is not a finite number")
+    if value is None or isinstance(value, (str, int, float)):
+        return value
+    if id(value) in parents:
+        raise Unencodable("circular reference")
+    parents.add(id(value))
+    try:
+        return compound_to_json(value, parents)
+    finally:
+        parents.remove(id(value))
+
+
+def compound_to_json(value: Any, parents: set[int]) -> Any:
+    if isinstance(value, (list, tuple)):
+        if is_flat(value):
+            return value
+        return [descend(index, to_json, item, parents) for index, item in enumerate(value)]
+    if isinstance(value, dict):
+        return mapping_to_json(value, parents)
+    return to_json(simplify(value), parents)
+
+
+def is_flat(items: list[Any] | tuple[Any, ...]) -> bool:
+    """Whether the items need no conversion. For embeddings and token ids, this is much faster than visiting each."""
+    types = set(map(type, items))
+    return types <= {str, int} or (types == {float} and all(map(math.isfinite, items)))
+
+
+def mapping_to_json(mapping: dict[Any, Any], parents: set[int]) -> dict[str, Any]:
+    converted = {}
+    for key, item in mapping.items():
+        name = key if isinstance(key, str) else key_to_json(key)
+        if name in converted:
+            raise Unencodable(f"two keys are both written as {name!r}")
+        converted[name] = descend(name, to_json, item, parents)
+    return converted
+
+
+def key_to_json(key: object) -> str:
+    try:
+        converted = to_json(key, set())
+    except Unencodable as error:
+        raise Unencodable(f"key {key!r}: {error}") from None
+    if isinstance(converted, (list, tuple, dict)):
+        raise Unencodable(f"key {key!r} is not a scalar")
+    return converted if isinstance(converted, str) else json.dumps(converted)
+
+
+def simplify(value: Any) -> Any:
+    """One step from an object towards JSON."""
+    if isinstance(value, type):
+        raise Unencodable(f"{value.__name__} is a class, not an instance")
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, (datetime.date, datetime.time)):
+        return value.isoformat()
+    if isinstance(value, (UUID, Decimal, PurePath)):
+        return str(value)
+    if hasattr(value, "model_dump"):
+        return dump_model(value)
+    if dataclasses.is_dataclass(value):
+        return {input_key(value, field.name): getattr(value, field.name) for field in dataclasses.fields(value)}
+    if hasattr(value, "tolist"):
+        return array_to_list(value)
+    if isinstance(value, Mapping):
+        return dict(value)
+    raise Unencodable(f"unsupported type {type(value).__name__}")
+
+
+def array_to_list(array: Any) -> Any:
+    # For NumPy's datetime64 and timedelta64, `tolist` may give integers without their unit.
+    kind = getattr(getattr(array, "dtype", None), "kind", None)
+    if kind == "m":
+        raise Unencodable("unsupported type timedelta64")
+    return (array.astype(str) if kind == "M" else array).tolist()

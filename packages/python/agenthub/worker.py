@@ -1,0 +1,181 @@
+"""Runs a handler for the deliveries of one mailbox, within its concurrency limit."""
+
+import asyncio
+import contextvars
+import threading
+from dataclasses import dataclass
+from functools import partial
+
+from agenthub.abort import Aborted, current_abort
+from agenthub.errors import PermanentError
+from agenthub.failures import classify, describe, stack_of
+from agenthub.futures import Answer, running_answer
+from agenthub.handling import Handler, Job, Threads
+from agenthub.logs import log
+from agenthub.messages import Message
+from agenthub.session import HEED_S, Session, later
+from agenthub.tracing import Span, Traces
+from agenthub.v1 import session_pb2
+from agenthub.values import encode
+
+# How long an aborted handler that does not return keeps its slot, in seconds.
+ABORT_GRACE_S = 10
+
+
+@dataclass(eq=False)
+class Attempt:
+    """One delivery, from its arrival until its handler has returned."""
+
+    delivery: session_pb2.Delivery
+    aborted: Aborted
+    # Frees the slot when the grace time after an abort is over.
+    timer: threading.Timer | None = None
+
+
+class Worker:
+    """What `Hub.work` returns: a handle to stop this worker while the hub goes on."""
+
+    def __init__(
+        self, session: Session, threads: Threads, traces: Traces, handler: Handler, attach: session_pb2.Attach
+    ) -> None:
+        self._session = session
+        self._lock = session._lock
+        self._threads = threads
+        self._traces = traces
+        self._handler = handler
+        self._attach = attach
+        self._draining = False
+        self._closed: Answer[None] = running_answer()
+        # The attempts that hold a slot, and an ordered set of those that wait for one.
+        self._running: set[Attempt] = set()
+        self._waiting: dict[Attempt, None] = {}
+
+    def close(self, grace_s: float = 10) -> None:
+        """Takes no more tasks, and returns when the running handlers have finished, or after that time.
+
+        Handlers that are left are aborted, and have five more seconds. Their tasks go to other workers, and lose no
+        attempt. On an event loop and in a handler it returns at once; see `wait_closed`.
+        """
+        self._session._check_process()
+        with self._lock:
+            self._stop()
+            if not self._draining:
+                threading.Thread(target=self._drain, args=[grace_s], daemon=True).start()
+                self._draining = True
+        if not asyncio._get_running_loop() and current_abort.get() is None:
+            self._closed.result()
+
+    async def wait_closed(self) -> None:
+        """Returns when `close` has finished, or the hub has ended."""
+        await asyncio.wait([self._closed, self._session._closed], return_when=asyncio.FIRST_COMPLETED)  # type: ignore[type-var]
+
+    def _replace(self, handler: Handler, attach: session_pb2.Attach) -> None:
+        """Takes another handler and concurrency for the tasks that have not started."""
+        self._handler, self._attach = handler, attach
+        self._start_waiting()
+
+    def _stop(self) -> None:
+        """Detaches from the mailbox, and hands back the tasks that have not started."""
+        self._session._detach(self._attach.attachment)
+        for attempt in list(self._waiting):
+            self._session._abort([attempt.delivery.lease])
+
+    def _drain(self, grace_s: float) -> None:
+        session = self._session
+        with self._lock:
+            self._lock.wait_for(lambda: not self._running, grace_s)
+            for attempt in list(self._running):
+                attempt.aborted.set()
+            self._lock.wait_for(lambda: not self._running, HEED_S)
+            for attempt in list(self._running):
+                session._release(attempt.delivery.lease)
+        self._closed.set_result(None)
+
+    def _deliver(self, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
+        """Called with the lock held."""
+        attempt = Attempt(delivery, aborted)
+        aborted.on_set(partial(self._aborted, attempt))
+        if self._has_free_slot():
+            self._start(attempt)
+        else:
+            # The broker does not count aborted handlers. The wait for them must not use up this task's time limit.
+            self._waiting[attempt] = None
+            self._session._extend(delivery.lease, 2 * ABORT_GRACE_S)
+
+    def _has_free_slot(self) -> bool:
+        # A window of 0 leaves the limit to the broker.
+        return not self._attach.window or len(self._running) < self._attach.window
+
+    def _start(self, attempt: Attempt) -> None:
+        # A new context for each task, because threads are reused.
+        self._threads.run(partial(contextvars.Context().run, self._run, self._handler, attempt))
+        self._running.add(attempt)
+
+    def _start_waiting(self) -> None:
+        while self._waiting and self._has_free_slot():
+            attempt = next(iter(self._waiting))
+            self._session._extend(attempt.delivery.lease, 0)
+            self._start(attempt)
+            del self._waiting[attempt]
+
+    def _aborted(self, attempt: Attempt) -> None:
+        with self._lock:
+            if attempt in self._waiting:
+                del self._waiting[attempt]
+                self._session._release(attempt.delivery.lease)
+            elif attempt in self._running and not self._session._closing:
+                attempt.timer = later(ABORT_GRACE_S * 1000, self._free_slot, attempt)
+
+    def _free_slot(self, attempt: Attempt) -> None:
+        with self._lock:
+            if attempt.timer:
+                attempt.timer.cancel()
+            self._running.discard(attempt)
+            self._start_waiting()
+            self._lock.notify_all()
+
+    def _run(self, handler: Handler, attempt: Attempt) -> None:
+        current_abort.set(attempt.aborted)
+        settlement = self._handle(handler, attempt)
+        with self._lock:
+            self._session._settle(settlement)
+            self._free_slot(attempt)
+
+    def _handle(self, handler: Handler, attempt: Attempt) -> session_pb2.Settlement:
+        delivery = attempt.delivery
+        is_task = not delivery.HasField("result")
+        message = Message(delivery.task if is_task else delivery.result)
+        span = self._traces.process(delivery.task, delivery.attempt) if is_task else Span()
+        try:
+            with span.activate():
+                answer = handler(message, Job(self._session, delivery, attempt.aborted))
+            completed = self._completed(answer, span.headers())
+        except BaseException as error:  # noqa: BLE001 - also after `sys.exit()`, the task must be settled.
+            span.end(error)
+            return self._failed(delivery, message, error)
+        span.end()
+        return session_pb2.Settlement(lease=delivery.lease, completed=completed)
+
+    def _completed(self, answer: object, headers: dict[str, str]) -> session_pb2.Completed:
+        try:
+            payload, content_type = encode(answer, "result")
+        except TypeError as error:
+            raise PermanentError(str(error)) from None
+        size = len(payload) + len(content_type) + sum(len(name) + len(value) for name, value in headers.items())
+        if size > (most := self._session._limits.task_bytes):
+            raise PermanentError(f"a result of {size} bytes: limits.taskBytes is {most}; answer with a reference")
+        return session_pb2.Completed(payload=payload, content_type=content_type, headers=headers)
+
+    def _failed(self, delivery: session_pb2.Delivery, message: Message, error: BaseException) -> session_pb2.Settlement:
+        settlement = session_pb2.Settlement(lease=delivery.lease)
+        verdict = classify(error, message.unreadable)
+        if not verdict.retry_later_ms:
+            if self._session._counts(delivery.lease):
+                log.warning("a task for %s has failed in attempt %d", message.to, delivery.attempt, exc_info=error)
+            settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)
+            settlement.failed.retryable = not verdict.permanent
+        elif delivery.HasField("task"):
+            settlement.released.after_ms = verdict.retry_later_ms
+        else:  # For results, attempts count, because the pauses grow with them.
+            settlement.failed.retryable, settlement.failed.retry_after_ms = True, verdict.retry_later_ms
+        return settlement

@@ -1,0 +1,98 @@
+import asyncio
+import subprocess
+import sys
+
+import pytest
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from opentelemetry.trace import SpanKind, StatusCode
+from waiting import TIMEOUT_S
+
+from agenthub import Hub, task
+
+
+@pytest.fixture
+def exporter():
+    return InMemorySpanExporter()
+
+
+@pytest.fixture
+def tracer(exporter):
+    provider = TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    return provider.get_tracer("test")
+
+
+def spans_by_name(exporter):
+    return {span.name: span for span in exporter.get_finished_spans()}
+
+
+def test_request_publish_process_and_the_spans_of_an_async_handler_form_one_trace(address, mailbox, tracer, exporter):
+    async def handler(task, job):
+        tracer.start_span("model").end()
+
+    async def main():
+        async with Hub(address, "writer", tracer=tracer) as hub:
+            hub.work(mailbox, handler)
+            with tracer.start_as_current_span("root"):
+                await hub.request(mailbox, id="a", type="write")
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+    spans = spans_by_name(exporter)
+    request, publish, process = (spans[f"{verb} task:write"] for verb in ("request", "publish", "process"))
+    chain = [spans["root"], request, publish, process, spans["model"]]
+    assert [span.parent.span_id for span in chain[1:]] == [span.context.span_id for span in chain[:-1]]
+    assert [request.kind, publish.kind, process.kind] == [SpanKind.CLIENT, SpanKind.PRODUCER, SpanKind.CONSUMER]
+    assert [link.context.span_id for link in process.links] == [publish.context.span_id]
+    assert [link.context.span_id for link in request.links] == [process.context.span_id]
+    assert request.attributes["agenthub.executor"] == "writer"
+    assert process.attributes == {
+        "messaging.system": "agenthub",
+        "messaging.operation.name": "process",
+        "messaging.operation.type": "process",
+        "messaging.destination.name": mailbox,
+        "messaging.message.id": "a",
+        "agenthub.task.type": "write",
+        "agenthub.attempt": 1,
+    }
+
+
+def test_a_failure_marks_the_process_and_request_spans(address, mailbox, tracer, exporter):
+    with Hub(address, tracer=tracer) as hub:
+        hub.work(mailbox, lambda task, job: 1 / 0)
+        hub.request(mailbox, type="", max_attempts=1).exception(TIMEOUT_S)
+    failed = [span for span in exporter.get_finished_spans() if span.status.status_code == StatusCode.ERROR]
+    assert [span.name.split()[0] for span in failed] == ["process", "request"]
+    assert all("ZeroDivisionError" in span.status.description for span in failed)
+
+
+def test_a_batch_has_one_span_whose_context_is_in_each_task(address, mailbox, tracer, exporter):
+    with Hub(address, tracer=tracer) as hub:
+        hub.publish_batch(task(mailbox, type=name, id=name, headers={"tenant": "a"}) for name in "xy").result(TIMEOUT_S)
+        headers = [each.task.headers for each in hub.list_tasks(mailbox, include_task=True)]
+    [span] = exporter.get_finished_spans()
+    assert (span.name, span.attributes["messaging.batch.message_count"]) == ("publish task", 2)
+    span_id = trace.format_span_id(span.context.span_id)
+    assert [(each["tenant"], each["traceparent"].split("-")[2]) for each in headers] == [("a", span_id)] * 2
+
+
+def test_the_global_provider_is_used_and_opentelemetry_is_not_loaded_without_one(address, mailbox):
+    program = f"""
+import sys
+from agenthub import Hub
+
+def is_traced(**options):
+    with Hub("{address}", **options) as hub:
+        hub.work("{mailbox}", lambda task, job: "traceparent" in task.headers)
+        return hub.request("{mailbox}").result({TIMEOUT_S}).json()
+
+print(is_traced(), "opentelemetry" in sys.modules)
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+print(is_traced())
+trace.set_tracer_provider(TracerProvider())
+print(is_traced(), is_traced(tracer=False))
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False False\nFalse\nTrue False\n"

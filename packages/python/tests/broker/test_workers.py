@@ -1,0 +1,180 @@
+import asyncio
+import queue
+import threading
+
+import pytest
+from waiting import TIMEOUT_S, round_trip, state_of, until
+
+from agenthub import PermanentError, RetryLater, TaskFailedError, worker
+
+
+class Blocking:
+    """A handler that ignores aborts. The task `block` runs until `proceed` is set."""
+
+    def __init__(self):
+        self.proceed = threading.Event()
+        self.jobs = queue.Queue()
+        self.events = []
+
+    def __call__(self, task, job):
+        self.events.append(f"{task.text()} began")
+        self.jobs.put(job)
+        if task.text() == "block":
+            self.proceed.wait(TIMEOUT_S)
+        self.events.append(f"{task.text()} ended")
+
+
+@pytest.fixture
+def long_grace(monkeypatch):
+    monkeypatch.setattr(worker, "ABORT_GRACE_S", 600)
+
+
+def deliver(hub, mailbox, **fields):
+    """Requests the task `next`, and returns when the broker has delivered it to this hub."""
+    request = hub.request(mailbox, "next", id="next", **fields)
+    until(lambda: state_of(hub, mailbox, "next") not in (None, "queued"))
+    round_trip(hub)
+    return request
+
+
+@pytest.mark.usefixtures("long_grace")
+@pytest.mark.parametrize("cause", ["cancel", "time limit"])
+def test_an_aborted_handler_keeps_its_slot_until_it_returns(hub, mailbox, cause):
+    handler = Blocking()
+    hub.work(mailbox, handler, concurrency=1)
+    first = hub.request(mailbox, "block", max_attempts=1, max_run_s=0.05 if cause == "time limit" else 0)
+    job = handler.jobs.get(timeout=TIMEOUT_S)
+    if cause == "cancel":
+        first.cancel()
+    assert job.aborted.wait(TIMEOUT_S)
+    second = deliver(hub, mailbox)
+    handler.proceed.set()
+    second.result(TIMEOUT_S)
+    assert handler.events == ["block began", "block ended", "next began", "next ended"]
+
+
+@pytest.mark.usefixtures("long_grace")
+def test_a_cancelled_async_handler_keeps_its_slot_while_it_cleans_up(hub, mailbox):
+    events = []
+
+    async def main():
+        began, proceed = asyncio.Event(), asyncio.Event()
+
+        async def handler(task, job):
+            events.append(f"{task.text()} began")
+            if task.text() == "block":
+                began.set()
+                try:
+                    await hub.request(f"{mailbox}-unserved")
+                finally:
+                    await proceed.wait()
+                    events.append("cleaned up")
+
+        hub.work(mailbox, handler, concurrency=1)
+        first = hub.request(mailbox, "block")
+        await began.wait()
+        first.cancel()
+        second = await asyncio.to_thread(deliver, hub, mailbox)
+        proceed.set()
+        await second
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+    assert events == ["block began", "cleaned up", "next began"]
+
+
+def test_an_aborted_handler_that_hangs_loses_its_slot_after_the_grace_time(hub, mailbox, monkeypatch):
+    monkeypatch.setattr(worker, "ABORT_GRACE_S", 0.05)
+    handler = Blocking()
+    hub.work(mailbox, handler, concurrency=1)
+    first = hub.request(mailbox, "block")
+    handler.jobs.get(timeout=TIMEOUT_S)
+    first.cancel()
+    hub.request(mailbox, "next").result(TIMEOUT_S)
+    assert handler.events == ["block began", "next began", "next ended"]
+    handler.proceed.set()
+
+
+@pytest.mark.usefixtures("long_grace")
+def test_aborted_leases_are_released_when_the_handler_returns_or_at_once_if_it_has_not_started(hub, mailbox):
+    released, say = [], hub._say
+
+    def record(**fields):
+        released.extend(each.settlements[0].WhichOneof("verdict") for each in fields.get("settle", ()))
+        say(**fields)
+
+    hub._say = record
+    handler = Blocking()
+    hub.work(mailbox, handler, concurrency=1)
+    first = hub.request(mailbox, "block")
+    handler.jobs.get(timeout=TIMEOUT_S)
+    first.cancel()
+    deliver(hub, mailbox).cancel()
+    until(lambda: released)
+    assert (released, handler.events) == (["released"], ["block began"])
+    handler.proceed.set()
+    until(lambda: released == ["released"] * 2)
+
+
+def test_errors_in_a_task_group_keep_their_meaning_and_reach_the_dead_letter(hub, mailbox):
+    errors = [RetryLater(0.01), RetryLater(0.01), PermanentError("the prompt is too long")]
+
+    async def failing_step():
+        raise errors.pop(0)
+
+    async def handler(task, job):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(failing_step())
+            group.create_task(asyncio.Event().wait())
+
+    async def main():
+        hub.work(mailbox, handler, agent="planner")
+        await hub.request(mailbox, id="plan", max_attempts=2)
+
+    with pytest.raises(TaskFailedError, match="^ExceptionGroup: .*: the prompt is too long$") as raised:
+        asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+    assert raised.value.result.attempts == 1
+    dead = hub.get_task(mailbox, "plan").result(TIMEOUT_S)
+    assert (dead.state, dead.executor, dead.dead_error) == ("dead", "planner", str(raised.value))
+    assert "in failing_step" in dead.dead_stack
+
+
+def test_a_closed_worker_finishes_its_task_and_takes_no_more_while_the_hub_goes_on(hub, mailbox):
+    handler = Blocking()
+    closing = hub.work(mailbox, handler, agent="first")
+    running = hub.request(mailbox, "block")
+    handler.jobs.get(timeout=TIMEOUT_S)
+
+    async def close():
+        closing.close(grace_s=TIMEOUT_S)
+        later = hub.request(mailbox, "next")
+        handler.proceed.set()
+        await closing.wait_closed()
+        return later
+
+    later = asyncio.run(close())
+    assert handler.events == ["block began", "block ended"]
+    hub.work(mailbox, handler, agent="second")
+    assert [each.result(TIMEOUT_S).executor for each in (running, later)] == ["first", "second"]
+
+
+def test_a_worker_that_is_closed_before_its_handler_ends_hands_the_task_back_without_an_attempt(hub, mailbox):
+    began = threading.Event()
+
+    def handler(task, job):
+        began.set()
+        job.aborted.wait(TIMEOUT_S)
+        return "half a text"
+
+    closing = hub.work(mailbox, handler)
+    request = hub.request(mailbox, max_attempts=1)
+    assert began.wait(TIMEOUT_S)
+    closing.close(grace_s=0)
+    hub.work(mailbox, lambda task, job: "a whole text")
+    assert request.result(TIMEOUT_S).text() == "a whole text"
+
+
+def test_a_handler_can_close_its_own_worker(hub, mailbox):
+    once = hub.work(mailbox, lambda task, job: once.close() or "done")
+    assert hub.request(mailbox).result(TIMEOUT_S).text() == "done"
+    once.close()
+    assert mailbox not in [each.mailbox for each in hub.list_agents()]

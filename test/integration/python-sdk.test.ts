@@ -1,0 +1,99 @@
+import { execFile } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from '@jest/globals';
+import { brokers } from '../support/broker.ts';
+import { CERTIFICATE, KEY } from '../support/certificate.ts';
+import type { Python } from '../support/python.ts';
+import { preparePython } from '../support/python.ts';
+
+const SUITE_MS = 600_000;
+
+const python = await preparePython();
+const oldest = await preparePython('oldest');
+const { start } = brokers();
+
+/** Runs a part of `packages/python/tests` against a new broker. Resolves with the report of pytest if a test fails. */
+async function pytestFailures({ path, env }: Python, part: string): Promise<string> {
+  const broker = await start();
+  const options = { env: { ...env, TEST_BROKER: `127.0.0.1:${broker.embedded.grpcPort}` } };
+  return new Promise((resolve) => {
+    execFile(path, ['-m', 'pytest', '--quiet', `packages/python/tests/${part}`], options, (error, stdout) =>
+      resolve(error ? `${error.message}\n${stdout}` : ''),
+    );
+  });
+}
+
+describe('the Python SDK', () => {
+  test.each(['unit', 'broker'])(
+    'passes the tests in packages/python/tests/%s',
+    async (part) => {
+      expect(await pytestFailures(python, part)).toBe('');
+    },
+    SUITE_MS,
+  );
+
+  test('works with the oldest protobuf and gRPC that it allows', async () => {
+    const { stdout } = await oldest.evaluate(`
+import google.protobuf, grpc
+print(google.protobuf.__version__, grpc.__version__)
+`);
+    const [protobuf, grpc] = stdout.split(' ').map((version) => version.split('.', 2).join('.'));
+    const project = readFileSync('packages/python/pyproject.toml', 'utf8');
+    expect(project).toContain(`"grpcio>=${grpc}",\n  "protobuf>=${protobuf}",`);
+    expect(await pytestFailures(oldest, 'broker/test_browse.py')).toBe('');
+  });
+
+  test('has the license of the project', () => {
+    expect(readFileSync('packages/python/LICENSE', 'utf8')).toBe(readFileSync('LICENSE', 'utf8'));
+  });
+
+  test('takes address, token file, CA and server name from the environment', async () => {
+    const { dir } = await start();
+    const [certFile, keyFile, tokenFile] = [join(dir, 'cert.pem'), join(dir, 'key.pem'), join(dir, 'token')];
+    writeFileSync(certFile, CERTIFICATE);
+    writeFileSync(keyFile, KEY);
+    writeFileSync(tokenFile, '\ufeffa-token-that-is-known\r\n');
+    const { embedded } = await start({
+      tls: { certFile, keyFile },
+      auth: { tokens: ['a-token-that-is-known'] },
+    });
+    const { stdout } = await python.evaluate(`
+import os
+from agenthub import Hub, HubError
+
+os.environ.update(
+    AGENTHUB_BROKER_ADDR="grpc://127.0.0.1:${embedded.grpcPort}",
+    AGENTHUB_CLIENT_TOKEN="a-token-that-is-not-known",
+    AGENTHUB_CLIENT_CA_FILE="${certFile}",
+    AGENTHUB_CLIENT_SERVER_NAME="localhost",
+)
+
+def connect(timeout_s):
+    try:
+        Hub(connect_timeout_s=timeout_s).close()
+        print("connected")
+    except HubError as error:
+        print(error.code.name)
+
+connect(40)
+os.environ["AGENTHUB_CLIENT_TOKEN_FILE"] = "${tokenFile}"
+connect(40)
+os.environ["AGENTHUB_CLIENT_SERVER_NAME"] = "not-in-the-certificate"
+connect(1)
+`);
+    expect(stdout).toBe('UNAUTHENTICATED\nconnected\nUNAVAILABLE\n');
+  });
+
+  test('works and looks up tasks in the namespace that it is given', async () => {
+    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
+    const { stdout } = await python.evaluate(`
+from agenthub import Hub
+
+with Hub("${address}", namespace="team-a") as inside, Hub("${address}") as outside:
+    inside.publish("notebook", id="note").result(timeout=40)
+    print([hub.get_task("notebook", "note").result(timeout=40) is not None for hub in (inside, outside)])
+`);
+    expect(stdout).toBe('[True, False]\n');
+  });
+});
