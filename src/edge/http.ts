@@ -9,6 +9,7 @@ import { HubError, toHubError } from '../std/errors.ts';
 import type { ErrorCode } from '../std/errors.ts';
 import type { Logger, LogLevel, LogThreshold } from '../std/logger.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
+import { textIn } from '../std/text.ts';
 import { writeCapacity } from '../wire/capacity.ts';
 import type { Capacity } from '../wire/capacity.ts';
 import { readPlacement } from '../wire/cluster-documents.ts';
@@ -101,7 +102,7 @@ interface Resource {
   readonly scope: Scope;
   /** The right required by methods that change something, if it is a different one. */
   readonly changes?: Scope;
-  readonly methods: Readonly<Record<string, (body: string) => Answer | Promise<Answer>>>;
+  readonly methods: Readonly<Record<string, (body: Buffer) => Answer | Promise<Answer>>>;
 }
 
 const MAX_HEADER_BYTES = 16 * 1024;
@@ -319,7 +320,7 @@ function resources({
         methods: {
           GET: async () => ({ status: 200, body: writePlacementDocument(await placement.read()) }),
           PUT: async (body) => {
-            const changed = await placement.change(readPlacement(body));
+            const changed = await placement.change(readPlacement(textOf(body)));
             return { status: 200, body: writePlacementDocument(changed) };
           },
         },
@@ -333,7 +334,7 @@ function resources({
           GET: () => json(200, { level: threshold.level }),
           PUT: (body) => {
             const from = threshold.level;
-            threshold.level = readLevel(body);
+            threshold.level = readLevel(textOf(body));
             logger.warn({ from, to: threshold.level }, 'what is logged was changed');
             return json(200, { level: threshold.level });
           },
@@ -341,6 +342,15 @@ function resources({
       },
     ],
   ]);
+}
+
+/** A body is often a file (`curl --data-binary @rules.json`), so it may have the encodings of files. */
+function textOf(body: Buffer): string {
+  try {
+    return textIn(body);
+  } catch (cause) {
+    throw new HubError('invalid', `the body can't be read: ${toHubError(cause).message}`, { cause });
+  }
 }
 
 /** `{"level":"debug"}` */
@@ -418,8 +428,8 @@ function credentials({ headers, socket }: IncomingMessage): Credentials {
   };
 }
 
-/** Reads the body as text. Resolves with `undefined` as soon as it exceeds `limit` bytes. */
-function bodyWithin(request: IncomingMessage, limit: number): Promise<string | undefined> {
+/** Reads the body. Resolves with `undefined` as soon as it exceeds `limit` bytes. */
+function bodyWithin(request: IncomingMessage, limit: number): Promise<Buffer | undefined> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     let size = 0;
@@ -428,7 +438,7 @@ function bodyWithin(request: IncomingMessage, limit: number): Promise<string | u
       if (size > limit) resolve(undefined);
       else chunks.push(chunk);
     });
-    request.on('end', () => resolve(Buffer.concat(chunks).toString('utf8')));
+    request.on('end', () => resolve(Buffer.concat(chunks)));
     request.on('error', (cause) => reject(new HubError('cancelled', 'the client went away', { cause })));
   });
 }

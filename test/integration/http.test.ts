@@ -201,6 +201,15 @@ function errorOf(reply: Reply): { code: string; message: string } {
 describe('what is logged', () => {
   const put = (level: unknown): Call => ({ method: 'PUT', body: JSON.stringify({ level }) });
 
+  test('a body may be UTF-16 with a byte order mark, and is refused in Latin-1 with the cause', async () => {
+    const { broker, port } = await start();
+    const send = (body: Buffer) => call(port, '/log-level', { method: 'PUT', body });
+    await send(Buffer.from('\ufeff{"level": "WARNING"}', 'utf16le'));
+    expect(broker.threshold.level).toBe('warn');
+    const refused = await send(Buffer.from('{"level": "débug"}', 'latin1'));
+    expect([refused.status, errorOf(refused).message]).toEqual([400, expect.stringContaining('not UTF-8')]);
+  });
+
   test('is changed while the broker runs, by administrators', async () => {
     const { broker, port } = await start();
     expect(await call(port, '/log-level')).toMatchObject({ status: 200, body: '{"level":"info"}' });

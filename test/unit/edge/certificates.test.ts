@@ -5,6 +5,7 @@ import { afterAll, describe, expect, test } from '@jest/globals';
 import { checkTls, readTlsFiles } from '../../../src/edge/certificates.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { Authority } from '../../support/authority.ts';
+import { ENCODINGS } from '../../support/encodings.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-certificates-'));
 const authority = new Authority();
@@ -18,7 +19,7 @@ afterAll(() => {
 
 /** Checks files with those texts; undefined: no such file. */
 function check(
-  texts: { cert?: string | undefined; key?: string | undefined; ca?: string },
+  texts: { cert?: string | Buffer | undefined; key?: string | Buffer | undefined; ca?: string | Buffer },
   now = Date.now(),
 ) {
   const path = (name: string): string => join(dir, name);
@@ -124,4 +125,12 @@ describe('certificates', () => {
     const old = authority.issue('old', { days: -1 }).cert;
     expect(check({ ca: old + authority.cert }).clientCa?.toString()).toBe(old + authority.cert);
   });
+});
+
+test.each(Object.entries(ENCODINGS))('PEM files may be %s, with CRLF or CR line ends', (_, encode) => {
+  for (const end of ['\r\n', '\r']) {
+    const saved = (pem: string): Buffer => encode(pem.replaceAll('\n', end));
+    const material = check({ cert: saved(pair.cert), key: saved(pair.key), ca: saved(authority.cert) });
+    expect(material).toEqual(check({ ca: authority.cert }));
+  }
 });

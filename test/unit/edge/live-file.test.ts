@@ -106,3 +106,24 @@ test('a file that has become empty changes nothing, unless a comment says that i
     file.close();
   }
 });
+
+test('a file may be UTF-16, at the start and when it changes', async () => {
+  const path = join(dir, 'namespaces');
+  writeFileSync(path, '\ufeffone', 'utf16le');
+  const file = new LiveFile({
+    path,
+    what: 'auth.namespacesFile',
+    clock: { ...systemClock, after: (_ms, run) => systemClock.after(1, run) },
+    logger: silent,
+    metrics,
+    read: (text) => text,
+  });
+  try {
+    expect(file.value).toBe('one');
+    writeFileSync(path, '\ufefftwo', 'utf16le');
+    await until(() => file.value !== 'one');
+    expect(file.value).toBe('two');
+  } finally {
+    file.close();
+  }
+});
