@@ -3,11 +3,13 @@ import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
 import type { Answer } from '../wire/client-batch.ts';
 import type { Attachment } from './attachments.ts';
+import { checkHeaders } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
-import { reasonOf } from './failures.ts';
 import { caught } from './guarded.ts';
+import { failureOf } from './handler-error.ts';
 import type { Logger } from './logger.ts';
 import type { Session } from './session.ts';
+import { StartGate } from './start-gate.ts';
 import { within } from './within.ts';
 
 const GRACE_MS = 30_000;
@@ -23,7 +25,7 @@ export type BatchHandler = (deliveries: Delivery[], worker: BatchWorker) => unkn
  * tasks per second.
  *
  * `delivery.frame` holds a serialized `agenthub.v1.Task` from `delivery.start` to `delivery.end`. `delivery.held`
- * turns false when the lease is lost.
+ * turns false when the lease is lost; settle the delivery all the same, to free its slot in the broker's throttle.
  */
 export class BatchWorker implements Receiver {
   readonly returns = true;
@@ -37,6 +39,9 @@ export class BatchWorker implements Receiver {
   private readonly logger: Logger;
   /** Handlers that have not ended. */
   private readonly running = new Set<Promise<unknown>>();
+  /** Batches whose handlers have not started. */
+  private readonly queue: Delivery[][] = [];
+  private readonly gate: StartGate;
   private attachment: Attachment | undefined;
   private closing = false;
 
@@ -49,6 +54,7 @@ export class BatchWorker implements Receiver {
     this.session = session;
     this.mailbox = mailbox;
     this.handler = handler;
+    this.gate = new StartGate(session.pacer, clock, () => this.pump());
     this.clock = clock;
     this.logger = logger;
     this.closed = this.end.promise;
@@ -72,6 +78,7 @@ export class BatchWorker implements Receiver {
   /** Completes one delivery. If the broker would not accept the answer, the task fails for good. */
   complete(delivery: Delivery, answer?: Answer): void {
     try {
+      checkHeaders(answer?.headers, 'result.headers');
       this.session.settler.completed(delivery, answer);
     } catch (error) {
       this.fail(delivery, toHubError(error).message, false);
@@ -98,29 +105,57 @@ export class BatchWorker implements Receiver {
   async close({ graceMs = GRACE_MS }: { readonly graceMs?: number | undefined } = {}): Promise<void> {
     this.closing = true;
     if (this.attachment !== undefined) this.session.attachments.detach(this.attachment);
+    this.releaseQueue();
     await within(this.clock, graceMs, Promise.all(this.running));
     await this.session.settler.whenAcknowledged();
     this.end.resolve();
   }
 
   deliver(deliveries: Delivery[]): void {
-    const ends = caught(
-      () => this.handler(deliveries, this),
-      (error) => {
-        this.logger.error({ err: error, mailbox: this.mailbox }, 'the handler of a batch has thrown');
-        for (const delivery of deliveries) this.fail(delivery, reasonOf(error));
-      },
-    );
-    if (ends === undefined) return;
-    this.running.add(ends);
-    void ends.then(() => this.running.delete(ends));
+    this.queue.push(deliveries);
+    this.pump();
   }
 
-  aborted(): void {
-    // Handlers see it in `delivery.held`.
+  /** A handler that already has the delivery sees the abort in `delivery.held`. */
+  aborted(delivery: Delivery): void {
+    const batch = this.queue.find((deliveries) => deliveries.includes(delivery));
+    if (batch === undefined) return;
+    batch.splice(batch.indexOf(delivery), 1);
+    if (batch.length === 0) this.queue.splice(this.queue.indexOf(batch), 1);
+    this.session.settler.stopped(delivery);
   }
 
   lost(error: HubError): void {
+    this.releaseQueue();
     if (!this.closing) this.end.reject(error);
+  }
+
+  private pump(): void {
+    while (this.queue.length > 0 && this.gate.admit()) this.begin(this.queue.shift()!);
+  }
+
+  private begin(deliveries: Delivery[]): void {
+    const { settler } = this.session;
+    const ends = caught(
+      () => this.handler(deliveries, this),
+      (error) => {
+        const failure = failureOf(error);
+        const level = failure.kind === 'later' ? 'debug' : 'error';
+        this.logger[level]({ err: error, mailbox: this.mailbox }, 'the handler of a batch has thrown');
+        for (const delivery of deliveries) settler.threw(delivery, failure);
+      },
+    );
+    if (ends === undefined) return;
+    const finished = this.gate.suspended();
+    this.running.add(ends);
+    void ends.then(() => {
+      this.running.delete(ends);
+      for (const delivery of deliveries) settler.stopped(delivery);
+      finished();
+    });
+  }
+
+  private releaseQueue(): void {
+    for (const delivery of this.queue.splice(0).flat()) this.release(delivery);
   }
 }

@@ -183,8 +183,8 @@ export async function* browse(
   const { mailbox = '', states = [], type = '', requester = '', pageSize = 0, includeTask = false } = query;
   const wanted = {
     mailbox: name(mailbox, 'mailbox'),
-    type,
-    requester,
+    type: name(type, 'type'),
+    requester: name(requester, 'requester'),
     pageSize,
     includeTask,
     states: [...states].map(stateNumber),

@@ -36,12 +36,28 @@ export function text(value: unknown, field: string): string {
   return value;
 }
 
-/** Checks a name or an id, which must survive UTF-8 encoding. @throws HubError `invalid`, naming the field. */
+/** Checks a name, an id or other text, which must survive UTF-8 encoding. @throws HubError `invalid`, naming the field. */
 export function name(value: unknown, field: string): string {
   const given = text(value, field);
   if (!given.isWellFormed())
     throw bad(field, 'must be well-formed Unicode; it may have been cut within a character');
   return given;
+}
+
+/** Checks that all names and values of headers can be sent. @throws HubError `invalid`, naming the header. */
+export function checkHeaders(headers: unknown, field: string): void {
+  if (headers === undefined || headers === null) return;
+  // The entries of a Map or of `Headers` are not properties, and would be dropped.
+  if (typeof headers !== 'object' || Symbol.iterator in headers)
+    throw bad(
+      field,
+      'must be a plain object; Object.fromEntries() converts a Map, Headers or a list of pairs',
+    );
+  for (const key in headers) {
+    const header = `${field}.${key.toWellFormed()}`;
+    name(key, header);
+    name(headers[key as keyof typeof headers], header);
+  }
 }
 
 /**

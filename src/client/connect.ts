@@ -12,6 +12,7 @@ import { GrpcTransport } from './grpc.ts';
 import { Hub } from './hub.ts';
 import type { Logger } from './logger.ts';
 import { warnings } from './logger.ts';
+import { checkNodeVersion } from './node-version.ts';
 import type { SessionState } from './session.ts';
 import { clientTraces } from './traces.ts';
 
@@ -87,9 +88,10 @@ const MIB = 1024 * 1024;
  * Connects to AgentHub. From then on the connection reconnects by itself.
  *
  * @throws HubError `invalid` if an option is not valid; `unavailable` if no broker answers in time;
- *   `unauthenticated` or `permission` if it refuses the client.
+ *   `unauthenticated` or `permission` if it refuses the client; `precondition` on a Node older than 24.
  */
 export async function connect(options: ConnectOptions = {}): Promise<Hub> {
+  checkNodeVersion(process.versions.node);
   // Without types, people pass the address alone. It would be ignored, and the program would talk to another broker.
   if (typeof options !== 'object')
     throw bad('options', "must be an object: connect({ address: 'localhost:50051' })");

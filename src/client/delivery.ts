@@ -40,6 +40,8 @@ export class Delivery {
   place = -1;
   /** Whether it was completed, failed or released here. */
   settled = false;
+  /** Whether the broker has aborted it, and keeps its slot in the throttle until the worker reports the stop. */
+  awaitsStop = false;
 
   constructor(scan: DeliveryScan, receiver: Receiver | undefined) {
     this.receiver = receiver;
@@ -50,6 +52,11 @@ export class Delivery {
     this.isResult = scan.isResult;
     this.attempt = scan.attempt;
     this.acceptedAtMs = scan.acceptedMs;
+  }
+
+  /** The bytes of the lease. */
+  get leaseBytes(): Uint8Array {
+    return this.frame.subarray(this.lease, this.lease + LEASE_BYTES);
   }
 
   /** Whether the lease is held: not settled, and not aborted by the broker. */
@@ -103,7 +110,7 @@ export class Leases {
 
   /** The bytes of all held leases. */
   list(): Uint8Array[] {
-    return this.held.map(({ frame, lease }) => frame.subarray(lease, lease + LEASE_BYTES));
+    return this.held.map(({ leaseBytes }) => leaseBytes);
   }
 
   /** The hash of all held leases, as `agenthub.v1.Heartbeat.hash` defines it. */

@@ -1,8 +1,8 @@
-import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import type { Environment } from '../std/broker-address.ts';
 import { brokerAddressesFromEnv, envValue, parseBrokerAddresses } from '../std/broker-address.ts';
 import { HubError, messageOf } from '../std/errors.ts';
+import { pemIn, textIn } from '../std/text.ts';
 import { bad, text } from './checks.ts';
 import type { TlsOptions } from './dial.ts';
 import type { GrpcOptions, Token } from './grpc.ts';
@@ -43,7 +43,7 @@ function tokenFromEnv(env: Environment): Token | undefined {
   const path = envValue(env, TOKEN_FILE);
   if (path === undefined) return envValue(env, 'AGENTHUB_CLIENT_TOKEN');
   const load = (): string => {
-    const token = readText(path, TOKEN_FILE).trim();
+    const token = readFile(path, TOKEN_FILE, textIn).trim();
     if (token === '') throw bad(TOKEN_FILE, `names an empty file: ${path}`);
     return token;
   };
@@ -59,9 +59,9 @@ function tlsFromEnv(env: Environment): (() => TlsOptions) | undefined {
   if (cert !== undefined && key === undefined) throw bad(KEY_FILE, `is missing; ${CERT_FILE} needs it`);
   if (key !== undefined && cert === undefined) throw bad(CERT_FILE, `is missing; ${KEY_FILE} needs it`);
   const load = (): TlsOptions => ({
-    ca: ca && readText(ca, CA_FILE),
-    cert: cert && readText(cert, CERT_FILE),
-    key: key && readText(key, KEY_FILE),
+    ca: ca && readFile(ca, CA_FILE, pemIn),
+    cert: cert && readFile(cert, CERT_FILE, pemIn),
+    key: key && readFile(key, KEY_FILE, pemIn),
     serverName,
   });
   load();
@@ -75,15 +75,11 @@ function flag(env: Environment, variable: string): boolean {
   throw bad(variable, `must be true or false, not ${JSON.stringify(value)}`);
 }
 
-/** Reads a UTF-8 file, without its byte order mark. */
-function readText(path: string, field: string): string {
-  let bytes: Buffer;
+function readFile(path: string, field: string, decode: (bytes: Uint8Array) => string): string {
   try {
-    bytes = readFileSync(path);
+    return decode(readFileSync(path));
   } catch (cause) {
-    throw new HubError('invalid', `${field} can't be read: ${messageOf(cause)}`, { field, cause });
+    const message = `${field}: the file ${path} can't be read: ${messageOf(cause)}`;
+    throw new HubError('invalid', message, { field, cause });
   }
-  // UTF-16 without a byte order mark is valid UTF-8, but has NUL bytes.
-  if (!isUtf8(bytes) || bytes.includes(0)) throw bad(field, `names a file that is not UTF-8: ${path}`);
-  return new TextDecoder().decode(bytes);
 }

@@ -1,4 +1,4 @@
-import { HubError, messageOf, retryable } from '../std/errors.ts';
+import { HubError, retryable } from '../std/errors.ts';
 import type { ErrorCode } from '../std/errors.ts';
 import type { TaskOutcome, TaskResult } from './messages.ts';
 
@@ -37,7 +37,7 @@ const CODES: Record<TaskOutcome, ErrorCode> = {
  * expired.
  */
 export class TaskFailedError extends HubError {
-  /** The result. `result.error` is the message of the handler's error. */
+  /** The result. `result.error` has the class, the message and the causes of the handler's error. */
   readonly result: TaskResult;
 
   constructor(result: TaskResult) {
@@ -50,21 +50,9 @@ export class TaskFailedError extends HubError {
   }
 }
 
-/**
- * Describes why a handler failed, for people who don't see its log. Includes the causes of an error: those of network
- * errors often say only `fetch failed`, or nothing at all.
- */
-export function reasonOf(error: unknown, depth = 5): string {
-  const message = messageOf(error);
-  if (!Error.isError(error) || error instanceof HubError || depth === 0) return message;
-  // Not `instanceof AggregateError`: in Jest, tests have globals of their own, and Node's errors don't match them.
-  const { cause, errors } = error as Partial<AggregateError>;
-  const several: unknown[] = Array.isArray(errors) ? errors : [];
-  const reasons = [cause, ...several]
-    .filter((one) => one !== undefined)
-    .map((one) => reasonOf(one, depth - 1))
-    .filter((reason) => !message.includes(reason));
-  return [message, reasons.join('; ')].filter((part) => part !== '').join(': ') || messageOf(error.name);
+/** Whether the program itself has given up the request: by its signal, or by closing the connection. */
+export function isGivenUp(error: unknown): boolean {
+  return error instanceof HubError && error.code === 'cancelled' && !(error instanceof TaskFailedError);
 }
 
 /** Whether a refusal is temporary. A limit (`exhausted`) is only if the broker names a delay. */

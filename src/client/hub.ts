@@ -8,24 +8,25 @@ import { HubError } from '../std/errors.ts';
 import { RecentKeys } from '../std/recent-keys.ts';
 import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
-import type { TaskFields } from '../wire/task.ts';
 import type { BatchHandler } from './batch-worker.ts';
 import { BatchWorker } from './batch-worker.ts';
 import type { TaskQuery } from './browse.ts';
 import { browse, QUERY, TaskInfo } from './browse.ts';
 import { bad, checkHandler, checkNames, checkSignal, checkWait, mailboxFor, name, names } from './checks.ts';
+import { isGivenUp } from './failures.ts';
 import { guarded } from './guarded.ts';
 import { Inbox } from './inbox.ts';
 import { Listener } from './listener.ts';
 import type { Transport, UnaryMethod } from './link.ts';
 import type { Logger } from './logger.ts';
-import type { Cancellation, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
+import type { Cancellation, OutgoingTask, ReceivedTask, TaskInput, TaskResult } from './messages.ts';
 import { cancellationOf, durabilityNumber, fieldsOf, TaskProgress } from './messages.ts';
 import type { BatchOutcome, Retry, TaskHandle } from './publisher.ts';
 import type { SessionOptions, SessionState } from './session.ts';
 import { Session } from './session.ts';
 import type { PublishOptions, RequestOptions } from './request.ts';
-import { aborted, isGivenUp, NAMELESS, Request } from './request.ts';
+import { aborted, NAMELESS, Request } from './request.ts';
+import { TaskPoller } from './task-poller.ts';
 import type { ClientTraces } from './traces.ts';
 import { Turns } from './turns.ts';
 import type { TaskEvent } from './watcher.ts';
@@ -98,6 +99,7 @@ export class Hub implements AsyncDisposable {
   private readonly givenUp = new Set<Promise<void>>();
   private readonly requests = new Set<Request>();
   private readonly looks = new Turns(LOOKING);
+  private readonly poller: TaskPoller;
   private asking = 0;
   /** Mailboxes that are known to have had nobody. */
   private readonly told = new RecentKeys<true>(TOLD);
@@ -107,6 +109,7 @@ export class Hub implements AsyncDisposable {
     this.options = options;
     const fresh = (): string => `${options.random.token(8)}-`;
     this.prefix = fresh();
+    this.poller = new TaskPoller(options.clock);
     const changed = guarded(options.logger, 'onStateChange', options.onStateChange);
     this.session = new Session(transport, {
       ...options,
@@ -162,7 +165,7 @@ export class Hub implements AsyncDisposable {
     checkNames(options, PUBLISH_BATCH);
     const fields = tasks.map((task) => this.fields(task));
     const level = durabilityNumber(options.durability);
-    const send = (all: readonly TaskFields[]): Promise<BatchOutcome> =>
+    const send = (all: readonly OutgoingTask[]): Promise<BatchOutcome> =>
       this.session.publisher.publishBatch(all, level);
     const { traces } = this.options;
     return traces === undefined ? send(fields) : traces.publishBatch(fields, send);
@@ -206,7 +209,7 @@ export class Hub implements AsyncDisposable {
     return traces.request(fields, (under) => this.ask(fields, options, under));
   }
 
-  private async ask(fields: TaskFields, options: RequestOptions, under?: Context): Promise<TaskResult> {
+  private async ask(fields: OutgoingTask, options: RequestOptions, under?: Context): Promise<TaskResult> {
     const durability = durabilityNumber(options.durability);
     const { to: mailbox, id, requester, keepResult } = fields;
     if (mailbox === BROADCAST) {
@@ -219,10 +222,10 @@ export class Hub implements AsyncDisposable {
       clock,
       logger,
       inbox: this.inbox(requester),
-      isUnique: this.named.get(id) !== true,
       publish: (retry) => this.send(fields, durability, retry, under),
       cancel: (why) => this.session.calls.cancel(mailbox, id, why, true),
       looks: this.looks,
+      poller: this.poller,
       look: () => this.getTask({ mailbox, id, includeResult: keepResult }),
       unserved: () => this.unserved(fields),
       givenUp: this.givenUp,
@@ -360,7 +363,7 @@ export class Hub implements AsyncDisposable {
   ): Promise<Listener> {
     checkHandler(handler);
     checkNames(options, LISTEN);
-    const listener = new Listener(this.session, tasksAt(mailbox), handler, this.options.logger);
+    const listener = new Listener(this.session, tasksAt(mailbox), handler, this.options);
     await listener.attach(typesOf(options), this.agentFor(options));
     return listener;
   }
@@ -430,7 +433,7 @@ export class Hub implements AsyncDisposable {
   }
 
   /** Says, once for each mailbox, that a request waits because nobody works there. */
-  private async warn(fields: TaskFields): Promise<void> {
+  private async warn(fields: OutgoingTask): Promise<void> {
     const { id: task, to: mailbox } = fields;
     if (this.told.get(mailbox)) return;
     const why = await this.unserved(fields);
@@ -440,7 +443,7 @@ export class Hub implements AsyncDisposable {
   }
 
   /** Why nobody works on a task that is late, if so. */
-  private async unserved({ id, to: mailbox }: TaskFields): Promise<string> {
+  private async unserved({ id, to: mailbox }: OutgoingTask): Promise<string> {
     // Thousands may be late at once, and then the broker has other things to do.
     if (this.state !== 'connected' || this.asking >= ASKING) return '';
     this.asking++;
@@ -458,14 +461,14 @@ export class Hub implements AsyncDisposable {
   }
 
   /** Publishes a task; its span is a child of `under`. */
-  private send(fields: TaskFields, durability: number, retry: Retry, under?: Context): Promise<TaskHandle> {
+  private send(fields: OutgoingTask, durability: number, retry: Retry, under?: Context): Promise<TaskHandle> {
     const { traces } = this.options;
-    const send = (task: TaskFields): Promise<TaskHandle> =>
+    const send = (task: OutgoingTask): Promise<TaskHandle> =>
       this.session.publisher.publish(task, durability, retry);
     return traces === undefined ? send(fields) : traces.publish(fields, send, under);
   }
 
-  private fields(task: TaskInput): TaskFields {
+  private fields(task: TaskInput): OutgoingTask {
     const { agent } = this.options;
     const id = task.id || this.prefix + (this.published++).toString(36);
     if (task.id) this.named.set(id, true);

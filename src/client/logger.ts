@@ -1,3 +1,4 @@
+import { inspect } from 'node:util';
 import type { Logger as BrokerLogger } from '../std/logger.ts';
 import { silent } from '../std/logger.ts';
 
@@ -7,8 +8,20 @@ import { silent } from '../std/logger.ts';
  */
 export type Logger = Omit<BrokerLogger, 'child'>;
 
-// eslint-disable-next-line no-console -- people must see what fails in their program without any setup
-const tell = (fields: object, message: string): void => console.error('agenthub:', message, fields);
-
 /** Writes warnings and errors to standard error. */
-export const warnings: Logger = { ...silent, warn: tell, error: tell };
+export const warnings: Logger = { ...silent, warn: print, error: print };
+
+function print(fields: object, message: string): void {
+  // `inspect` escapes strings, but not the messages and stacks of errors. It indents their lines.
+  const details = inspect(fields).split('\n').map(escapeControls).join('\n');
+  // eslint-disable-next-line no-console -- people must see what fails in their program without any setup
+  console.error('agenthub:', escapeControls(message), details);
+}
+
+/** Makes control characters visible, so that users' text can't control the terminal. Tabs stay. */
+function escapeControls(text: string): string {
+  return text.replaceAll(
+    /(?!\t)\p{Cc}/gu,
+    (control) => `\\x${Buffer.from(control, 'latin1').toString('hex').toUpperCase()}`,
+  );
+}

@@ -1,10 +1,23 @@
+import { isUtf8 } from 'node:buffer';
 import { capabilityOf } from '../core/shard.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { Progress, Result } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { ReadTaskFields, TaskFields } from '../wire/task.ts';
-import { checkNames, count, mailboxFor, name, names, placeIn, text, time } from './checks.ts';
+import {
+  bad,
+  checkHeaders,
+  checkNames,
+  count,
+  mailboxFor,
+  name,
+  names,
+  placeIn,
+  text,
+  time,
+} from './checks.ts';
+import { parseJson } from './json.ts';
 import { encodePayload } from './payload.ts';
 
 export const PRIORITIES = ['low', 'medium', 'high', 'critical', 'urgent'] as const;
@@ -15,7 +28,7 @@ export const DURABILITIES = ['memory', 'stored', 'replicated', 'synced'] as cons
 /** What an acknowledged task survives: nothing, a crash of the process, the loss of a machine, a power failure. */
 export type Durability = (typeof DURABILITIES)[number];
 
-/** Bytes are sent as they are, text as UTF-8, anything else as JSON. */
+/** Bytes are sent as they are, text as UTF-8, anything else as JSON. Content that JSON would lose is refused. */
 export type Payload = Uint8Array | string | object | number | boolean | null | undefined;
 
 /** A task to publish. Either `to` or `capability` names its mailbox. */
@@ -119,15 +132,22 @@ export class Body {
     this.contentType = contentType;
   }
 
-  /** The payload as UTF-8 text. */
+  /** The payload as text. @throws HubError `invalid` if it is not UTF-8. */
   text(): string {
     const { buffer, byteOffset, byteLength } = this.payload;
-    return Buffer.from(buffer, byteOffset, byteLength).toString();
+    const decoded = Buffer.from(buffer, byteOffset, byteLength).toString();
+    if (decoded.includes('\uFFFD') && !isUtf8(this.payload))
+      throw bad('payload', 'is not UTF-8; decode its bytes with a TextDecoder for their encoding');
+    return decoded;
   }
 
-  /** The payload as JSON; undefined if it is empty. @throws SyntaxError if it is something else. */
+  /**
+   * The payload as JSON; undefined if it is empty. An integer that a number would round becomes a bigint.
+   *
+   * @throws SyntaxError if it is other text; HubError `invalid` if it is not UTF-8.
+   */
   json<T = unknown>(): T | undefined {
-    return this.payload.length === 0 ? undefined : (JSON.parse(this.text()) as T);
+    return this.payload.length === 0 ? undefined : (parseJson(this.text()) as T);
   }
 }
 
@@ -277,8 +297,14 @@ function repeatOf(repeat: Repetition): TaskFields['repeat'] {
   };
 }
 
+/** A validated task. */
+export interface OutgoingTask extends TaskFields {
+  /** Whether the caller chose the id, which may then be in use already. */
+  readonly hasChosenId: boolean;
+}
+
 /** Validates a task, and converts it for the protocol. @throws HubError `invalid`, naming the field. */
-export function fieldsOf(task: TaskInput, id: string, requester: string): TaskFields {
+export function fieldsOf(task: TaskInput, id: string, requester: string): OutgoingTask {
   checkNames(task, TASK, 'task');
   const { payload, contentType } = encodePayload(task.payload, 'task.payload');
   const { deadline, ttlMs, delay, headers } = task;
@@ -289,7 +315,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): TaskFi
       'task.requester: a kept result needs an agent that it is for; name it here or in connect()';
     throw new HubError('invalid', message, { field: 'task.requester' });
   }
-  for (const key in headers) text(headers[key], `task.headers.${key}`);
+  checkHeaders(headers, 'task.headers');
   return {
     id: name(id, 'task.id'),
     to,
@@ -301,7 +327,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): TaskFi
     maxAttempts: count(task.maxAttempts, 'task.maxAttempts'),
     backoffMs: count(task.backoffMs, 'task.backoffMs'),
     maxRunMs: count(task.maxRunMs, 'task.maxRunMs'),
-    contentType: text(task.contentType ?? contentType, 'task.contentType'),
+    contentType: name(task.contentType ?? contentType, 'task.contentType'),
     headers,
     contextId: name(task.contextId ?? '', 'task.contextId'),
     payload,
@@ -310,6 +336,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): TaskFi
     ttlMs: ttlMs === undefined ? 0 : time(Math.max(1, ttlMs), 'task.ttlMs'),
     keepResult: task.keepResult === true,
     repeat: task.repeat && repeatOf(task.repeat),
+    hasChosenId: Boolean(task.id),
   };
 }
 

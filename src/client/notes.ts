@@ -1,7 +1,6 @@
 import { ChurnMap } from '../std/churn-map.ts';
-import { LEASE_BYTES } from '../wire/lease.ts';
 import { encodeFrame } from '../wire/client-frame.ts';
-import { span, text } from './checks.ts';
+import { name, span } from './checks.ts';
 import type { Delivery } from './delivery.ts';
 import type { Logger } from './logger.ts';
 import { encodePayload } from './payload.ts';
@@ -62,15 +61,23 @@ export class Notes {
     this.outbox.wake();
   }
 
-  /** Sends what has gathered for leases that are still held. */
-  speak(): void {
+  /** Sends the progress reports. Called before settlements are sent, because the broker ignores later reports. */
+  speakProgress(): void {
+    let precedesSettlement = false;
     for (const [delivery, update] of this.updates) {
-      if (delivery.held)
-        this.outbox.say(encodeFrame({ progress: [{ ...update, lease: leaseOf(delivery) }] }));
+      if (!delivery.held && !delivery.settled) continue;
+      this.outbox.say(encodeFrame({ progress: [{ ...update, lease: delivery.leaseBytes }] }));
+      precedesSettlement ||= delivery.settled;
     }
     this.updates.clear();
+    if (precedesSettlement) this.outbox.endFrame();
+  }
+
+  /** Sends what has gathered. */
+  speak(): void {
+    this.speakProgress();
     for (const [delivery, runMs] of this.extensions) {
-      if (delivery.held) this.outbox.say(encodeFrame({ extend: [{ lease: leaseOf(delivery), runMs }] }));
+      if (delivery.held) this.outbox.say(encodeFrame({ extend: [{ lease: delivery.leaseBytes, runMs }] }));
     }
     this.extensions.clear();
   }
@@ -81,12 +88,8 @@ function updateOf(percent: number, message: string, data: unknown): Update {
   const { payload, contentType } = encodePayload(data, 'progress.data');
   return {
     percent: Math.min(100, Math.max(0, Math.round(percent) || 0)),
-    message: text(message, 'progress.message'),
+    message: name(message, 'progress.message'),
     payload: typeof payload === 'string' ? Buffer.from(payload) : payload,
     contentType,
   };
-}
-
-function leaseOf({ frame, lease }: Delivery): Uint8Array {
-  return frame.subarray(lease, lease + LEASE_BYTES);
 }

@@ -9,6 +9,8 @@ const FRAME_BYTES = 512 * 1024;
 const BATCH_BYTES = 256 * 1024;
 /** Room for everything in a batch besides its largest task or result. */
 const ENVELOPE_BYTES = 16 * 1024;
+/** Marks the end of a frame among the parts. */
+const FRAME_END = Buffer.alloc(0);
 
 /**
  * Outgoing frames of a session. Parts that are added in one turn of the event loop leave as one frame. While the
@@ -63,6 +65,11 @@ export class Outbox {
     this.wake();
   }
 
+  /** Puts later parts into another frame. Within a frame, fields are handled in the order of their numbers. */
+  endFrame(): void {
+    if (this.parts.length > 0) this.parts.push(FRAME_END);
+  }
+
   /** Schedules a flush for the end of this turn. */
   wake(): void {
     if (this.scheduled || this.blocked || this.link === undefined) return;
@@ -87,10 +94,14 @@ export class Outbox {
     const { parts } = this;
     let from = 0;
     while (from < parts.length && !this.blocked) {
+      if (parts[from] === FRAME_END) {
+        from++;
+        continue;
+      }
       let to = from;
       let bytes = 0;
       do bytes += parts[to++]!.length;
-      while (to < parts.length && bytes + parts[to]!.length <= this.frameBytes);
+      while (to < parts.length && parts[to] !== FRAME_END && bytes + parts[to]!.length <= this.frameBytes);
       const frame = to - from === 1 ? parts[from]! : Buffer.concat(parts.slice(from, to), bytes);
       from = to;
       const more = link.write(frame);

@@ -2,12 +2,11 @@ import { ChurnMap } from '../std/churn-map.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
-import { PublishWriter } from '../wire/client-batch.ts';
+import { PublishWriter, withDuplicateChecks } from '../wire/client-batch.ts';
 import type { PublishAck } from '../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../wire/status.ts';
-import type { TaskFields } from '../wire/task.ts';
 import { mayPass } from './failures.ts';
-import type { Durability } from './messages.ts';
+import type { Durability, OutgoingTask } from './messages.ts';
 import { durabilityName } from './messages.ts';
 import type { Outbox } from './outbox.ts';
 import { Stopwatch } from './stopwatch.ts';
@@ -62,11 +61,13 @@ export type Retry = (refusal: HubError) => boolean;
 
 /** A task that was published on its own, not in a batch of the caller. */
 interface Single {
-  readonly task: TaskFields;
+  readonly task: OutgoingTask;
   readonly durability: number;
   readonly retry: Retry;
   readonly giveUpAt: number;
   attempts: number;
+  /** Whether an earlier try may have been stored, so that the task could be a duplicate of itself. */
+  mayBeStored: boolean;
   /** The last refusal. */
   refusal?: HubError;
   readonly resolve: (handle: TaskHandle) => void;
@@ -77,8 +78,14 @@ interface Single {
 interface Batch {
   readonly part: Buffer;
   readonly giveUpAt: number;
-  readonly acknowledged: (ack: PublishAck) => void;
+  /** Indexes of the tasks that the broker checks for duplicates, when the batch is sent for the first time. */
+  readonly checks: readonly number[];
+  readonly acknowledged: (ack: PublishAck, wasResent: boolean) => void;
   readonly failed: (error: HubError) => void;
+}
+
+interface PendingBatch extends Batch {
+  timesSent: number;
 }
 
 type Outcome = { -readonly [Key in keyof PublishOutcome]: PublishOutcome[Key] };
@@ -96,7 +103,7 @@ export class Publisher {
   private readonly random: Random;
   private readonly limits: PublisherLimits;
   private readonly writer = new PublishWriter();
-  private readonly unacknowledged = new ChurnMap<number, Batch>();
+  private readonly unacknowledged = new ChurnMap<number, PendingBatch>();
   private readonly retries = new Map<Single, Timer>();
   private bytes = 0;
   private batch = 0;
@@ -134,7 +141,7 @@ export class Publisher {
    *
    * @throws HubError with the code of the refusal, or `deadline` if there was no acknowledgement in time.
    */
-  async publish(task: TaskFields, durability: number, retry: Retry): Promise<TaskHandle> {
+  async publish(task: OutgoingTask, durability: number, retry: Retry): Promise<TaskHandle> {
     const giveUpAt = this.stopwatch.read() + this.limits.timeoutMs;
     if (this.crowded) {
       await this.turn();
@@ -145,7 +152,7 @@ export class Publisher {
       }
     }
     const handle = new Promise<TaskHandle>((resolve, reject) => {
-      this.add({ task, durability, retry, giveUpAt, attempts: 0, resolve, reject });
+      this.add({ task, durability, retry, giveUpAt, attempts: 0, mayBeStored: false, resolve, reject });
     });
     this.answered();
     return handle;
@@ -155,7 +162,7 @@ export class Publisher {
    * Publishes tasks in as few batches as the limits allow. Never rejects, and retries nothing: errors are in the
    * outcomes.
    */
-  async publishBatch(tasks: readonly TaskFields[], durability: number): Promise<BatchOutcome> {
+  async publishBatch(tasks: readonly OutgoingTask[], durability: number): Promise<BatchOutcome> {
     const outcomes = tasks.map(({ id, to }): Outcome => ({
       id,
       mailbox: to,
@@ -171,6 +178,7 @@ export class Publisher {
       }
       this.close();
       const sent: Outcome[] = [];
+      const checks: number[] = [];
       this.writer.open(++this.batch, durability);
       while (
         from < tasks.length &&
@@ -178,12 +186,14 @@ export class Publisher {
         this.writer.bytes < this.outbox.batchBytes
       ) {
         const outcome = outcomes[from]!;
-        if (this.writer.add(tasks[from]!, this.taskBytes)) sent.push(outcome);
-        else outcome.error = this.tooLarge();
-        from++;
+        const task = tasks[from++]!;
+        if (this.writer.add(task, this.taskBytes)) {
+          if (task.hasChosenId) checks.push(sent.length);
+          sent.push(outcome);
+        } else outcome.error = this.tooLarge();
       }
       const part = this.writer.take();
-      if (sent.length > 0) answers.push(this.batchAnswer(part, sent));
+      if (sent.length > 0) answers.push(this.batchAnswer(part, sent, checks));
       this.answered();
     }
     const levels = await Promise.all(answers);
@@ -205,7 +215,7 @@ export class Publisher {
   /** Called when a new connection is ready: sends all unacknowledged batches again. */
   welcomed(): void {
     this.held = false;
-    for (const { part } of this.unacknowledged.values()) this.outbox.say(part);
+    for (const batch of this.unacknowledged.values()) this.transmit(batch);
     if (this.singles !== undefined) this.outbox.wake();
   }
 
@@ -214,7 +224,8 @@ export class Publisher {
     // A stopping broker refuses what arrives late. The whole batch is sent again on the next connection, including
     // tasks that were accepted.
     if (this.held && ack.refused.some(({ code }) => code === ERRORS.unavailable.grpc)) return;
-    this.forget(number)?.acknowledged(ack);
+    const batch = this.forget(number);
+    batch?.acknowledged(ack, batch.timesSent > 1);
     this.answered();
   }
 
@@ -268,10 +279,15 @@ export class Publisher {
     this.singles = undefined;
     const part = this.writer.take();
     if (singles.length === 0) return;
+    const checks: number[] = [];
+    singles.forEach(({ task, mayBeStored }, index) => {
+      if (task.hasChosenId && !mayBeStored) checks.push(index);
+    });
     this.send({
       part,
       giveUpAt: this.giveUpAt,
-      acknowledged: (ack) => this.answerSingles(singles, ack),
+      checks,
+      acknowledged: (ack, wasResent) => this.answerSingles(singles, ack, wasResent),
       failed: (error) => {
         for (const single of singles)
           single.reject(error.code === 'deadline' ? this.late(single.refusal) : error);
@@ -279,22 +295,22 @@ export class Publisher {
     });
   }
 
-  private answerSingles(singles: readonly Single[], ack: PublishAck): void {
+  private answerSingles(singles: readonly Single[], ack: PublishAck, wasResent: boolean): void {
+    const duplicates = duplicatesIn(ack);
     const durability = durabilityName(ack.durability);
     const refused = new Map(ack.refused.map((refusal) => [refusal.index, refusal]));
     const recipients = new Map(ack.recipients.map(({ index, count }) => [index, count]));
     for (const [index, single] of singles.entries()) {
       const refusal = refused.get(index);
-      if (refusal !== undefined) this.refused(single, errorOfRefusal(refusal));
-      else {
-        const { id, to } = single.task;
-        single.resolve({
-          id,
-          mailbox: to,
-          durability,
-          recipients: recipients.get(index),
-          duplicate: undefined,
-        });
+      if (refusal !== undefined) {
+        const error = errorOfRefusal(refusal);
+        // Only a limit refuses a task for certain before it is written.
+        single.mayBeStored ||= wasResent || error.code !== 'exhausted';
+        this.refused(single, error);
+      } else {
+        const { id, to, hasChosenId } = single.task;
+        const duplicate = hasChosenId ? duplicates.get(index) : false;
+        single.resolve({ id, mailbox: to, durability, recipients: recipients.get(index), duplicate });
       }
     }
   }
@@ -317,15 +333,25 @@ export class Publisher {
    * Sends a batch, and fills in the outcome of each task. Resolves with the durability level, or 0 if the batch
    * failed.
    */
-  private batchAnswer(part: Buffer, outcomes: readonly Outcome[]): Promise<number> {
+  private batchAnswer(
+    part: Buffer,
+    outcomes: readonly Outcome[],
+    checks: readonly number[],
+  ): Promise<number> {
     return new Promise((resolve) => {
       this.send({
         part,
         giveUpAt: this.stopwatch.read() + this.limits.timeoutMs,
+        checks,
         acknowledged: (ack) => {
+          const duplicates = duplicatesIn(ack);
+          for (const outcome of outcomes) outcome.duplicate = false;
+          for (const index of checks) outcomes[index]!.duplicate = duplicates.get(index);
           for (const refusal of ack.refused) {
             const outcome = outcomes[refusal.index];
-            if (outcome) outcome.error = errorOfRefusal(refusal);
+            if (outcome === undefined) continue;
+            outcome.error = errorOfRefusal(refusal);
+            outcome.duplicate = undefined;
           }
           for (const { index, count } of ack.recipients) {
             const outcome = outcomes[index];
@@ -345,13 +371,21 @@ export class Publisher {
   private send(batch: Batch): void {
     const { ended } = this.outbox;
     if (ended !== undefined) return batch.failed(ended);
-    this.unacknowledged.set(this.batch, batch);
+    const pending = { ...batch, timesSent: 0 };
+    this.unacknowledged.set(this.batch, pending);
     this.bytes += batch.part.length;
-    if (!this.held) this.outbox.say(batch.part);
+    if (!this.held && this.outbox.connected) this.transmit(pending);
     this.watch();
   }
 
-  private forget(number: number): Batch | undefined {
+  /** Only the first copy asks for duplicate checks: a later one may be a duplicate of the first. */
+  private transmit(batch: PendingBatch): void {
+    const { part, checks } = batch;
+    const isFirst = batch.timesSent++ === 0;
+    this.outbox.say(isFirst && checks.length > 0 ? withDuplicateChecks(part, checks) : part);
+  }
+
+  private forget(number: number): PendingBatch | undefined {
     const batch = this.unacknowledged.get(number);
     if (batch === undefined) return undefined;
     this.unacknowledged.delete(number);
@@ -422,4 +456,12 @@ export class Publisher {
         'it may have been accepted: publish it again with the same id, which has no effect then',
     );
   }
+}
+
+/** Whether a task is a duplicate, by index. Tasks for which the broker has no answer are missing. */
+function duplicatesIn({ duplicates, created }: PublishAck): ReadonlyMap<number, boolean> {
+  const answers = new Map<number, boolean>();
+  for (const index of duplicates) answers.set(index, true);
+  for (const index of created) answers.set(index, false);
+  return answers;
 }

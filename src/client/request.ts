@@ -1,13 +1,13 @@
-import type { Clock } from '../std/clock.ts';
+import type { Clock, Timer } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
-import type { TaskFields } from '../wire/task.ts';
 import type { TaskInfo } from './browse.ts';
 import { TaskFailedError } from './failures.ts';
 import { guarded } from './guarded.ts';
 import type { Expectation, Inbox } from './inbox.ts';
 import type { Logger } from './logger.ts';
-import type { Cancellation, Durability, TaskProgress, TaskResult } from './messages.ts';
-import type { Retry } from './publisher.ts';
+import type { Cancellation, Durability, OutgoingTask, TaskProgress, TaskResult } from './messages.ts';
+import type { Retry, TaskHandle } from './publisher.ts';
+import type { TaskPoller } from './task-poller.ts';
 import type { Turns } from './turns.ts';
 import { EndWatch } from './watch-end.ts';
 
@@ -39,12 +39,11 @@ export interface RequestParts {
   readonly logger: Logger;
   /** Where results for the requester arrive. */
   readonly inbox: Inbox;
-  /** Whether no other task can have this id. */
-  readonly isUnique: boolean;
   /** Publishes the task, again and again for as long as `retry` allows it. */
-  readonly publish: (retry: Retry) => Promise<unknown>;
+  readonly publish: (retry: Retry) => Promise<TaskHandle>;
   readonly cancel: (why: string) => Promise<Cancellation>;
   readonly looks: Turns;
+  readonly poller: TaskPoller;
   readonly look: () => Promise<TaskInfo | undefined>;
   /** Why nobody works on the task, as the end of a sentence; '' if somebody does, or if it is not known. */
   readonly unserved: () => Promise<string>;
@@ -54,26 +53,32 @@ export interface RequestParts {
 
 /** A task that is published for its result, and the wait for that, which survives restarts of broker and worker. */
 export class Request {
-  private readonly task: TaskFields;
+  private readonly task: OutgoingTask;
   private readonly options: RequestOptions;
   private readonly parts: RequestParts;
   private readonly answer = Promise.withResolvers<TaskResult>();
   private readonly expectation: Expectation;
   private readonly watch: EndWatch;
-  private readonly published: Promise<unknown>;
+  private readonly published: Promise<TaskHandle>;
+  private readonly onProgress: (progress: TaskProgress) => void;
+  private polling: Timer | undefined;
+  /** The times of the last report that was passed on, and of the last polled one. */
+  private reportedAtMs = -1;
+  private polledAtMs = -1;
   private isWanted = true;
   /** Why the broker has not taken the task yet. */
   private refusal: HubError | undefined;
 
   /** Publishes the task at once. */
-  constructor(task: TaskFields, options: RequestOptions, parts: RequestParts) {
-    const { clock, logger, inbox, isUnique } = parts;
+  constructor(task: OutgoingTask, options: RequestOptions, parts: RequestParts) {
+    const { clock, logger, inbox } = parts;
+    const isUnique = !task.hasChosenId;
     this.task = task;
     this.options = options;
     this.parts = parts;
-    const onProgress = guarded(logger, 'onProgress', options.onProgress ?? (() => {}));
+    this.onProgress = guarded(logger, 'onProgress', options.onProgress ?? (() => {}));
     const { resolve, reject } = this.answer;
-    this.expectation = { resolve, reject, onProgress };
+    this.expectation = { resolve, reject, onProgress: (progress) => this.pushed(progress) };
     this.watch = new EndWatch(
       clock,
       isUnique,
@@ -87,7 +92,7 @@ export class Request {
       return this.isWanted;
     });
     this.published.then(
-      () => (this.refusal = undefined),
+      (handle) => this.accepted(handle),
       (error: HubError) => this.fail(error),
     );
     opened.catch((error: HubError) => {
@@ -96,8 +101,6 @@ export class Request {
       if (isUnique) this.cancel(error.message).catch(() => {});
     });
     if (!isUnique) this.doubt();
-    // If this fails, the watch tries again.
-    if (task.keepResult) this.published.then(() => this.look()).catch(() => {});
   }
 
   /** Waits for the result. Rejects as `Hub.request` does. */
@@ -115,6 +118,7 @@ export class Request {
       this.isWanted = false;
       timer?.cancel();
       this.watch.cancel();
+      this.polling?.cancel();
       signal?.removeEventListener('abort', abort);
     }
   }
@@ -124,9 +128,39 @@ export class Request {
     this.published.then(() => this.watch.begin()).catch(() => {});
   }
 
+  /** The broker pushes progress and the result only to the session that has created the task. Others poll. */
+  private accepted({ duplicate }: TaskHandle): void {
+    this.refusal = undefined;
+    const { keepResult } = this.task;
+    if (duplicate === false || !this.isWanted) return;
+    // A kept result may be there already. If this fails, the next poll tries again.
+    if (keepResult) this.look().catch(() => {});
+    if (keepResult || this.options.onProgress) this.polling = this.parts.poller.start(() => this.poll());
+  }
+
+  private async poll(): Promise<boolean> {
+    const before = this.polledAtMs;
+    await this.look();
+    return this.polledAtMs !== before;
+  }
+
+  private pushed(progress: TaskProgress): void {
+    // A poll has overtaken this report.
+    if (progress.updatedAtMs <= this.polledAtMs) return;
+    this.reportedAtMs = progress.updatedAtMs;
+    this.onProgress(progress);
+  }
+
+  private polled(progress: TaskProgress): void {
+    if (progress.updatedAtMs <= this.reportedAtMs || !this.isWanted) return;
+    this.reportedAtMs = this.polledAtMs = progress.updatedAtMs;
+    this.onProgress(progress);
+  }
+
   private async look(): Promise<TaskInfo | undefined> {
     const { looks, look } = this.parts;
     const info = await looks.take(async () => (this.isWanted ? look() : undefined));
+    if (info?.progress) this.polled(info.progress);
     if (info?.result) this.parts.inbox.answer(info.result);
     return info;
   }
@@ -163,11 +197,6 @@ export class Request {
   }
 }
 
-/** Whether the program itself has given up the request: by its signal, or by closing the connection. */
-export function isGivenUp(error: unknown): boolean {
-  return error instanceof HubError && error.code === 'cancelled' && !(error instanceof TaskFailedError);
-}
-
 /** The error of a request that its program has given up. `goesOn`: whether the task does. */
 export function aborted(signal: AbortSignal | undefined, goesOn: boolean): HubError {
   const then = goesOn ? 'goes on' : 'is being cancelled';
@@ -184,18 +213,18 @@ function withAdvice(error: HubError, requester: string): HubError {
   return new HubError(code, `${advice} (${message})`, { field: 'task.requester', cause: error });
 }
 
-function notAccepted({ id, to }: TaskFields, ms: number, refusal: HubError): HubError {
+function notAccepted({ id, to }: OutgoingTask, ms: number, refusal: HubError): HubError {
   const { message, limit } = refusal;
   const said = `task ${id} for ${to} was not accepted within ${ms} ms: ${message}`;
   return new HubError('deadline', said, { limit, cause: refusal });
 }
 
-function late({ id, to, keepResult }: TaskFields, ms: number, why: string): HubError {
+function late({ id, to, keepResult }: OutgoingTask, ms: number, why: string): HubError {
   const then = keepResult ? 'it goes on, so ask again' : 'its task is being cancelled';
   return new HubError('deadline', `task ${id} for ${to} had no result within ${ms} ms${why}; ${then}`);
 }
 
-function missed({ id, to, keepResult }: TaskFields, state: string | undefined): HubError {
+function missed({ id, to, keepResult }: OutgoingTask, state: string | undefined): HubError {
   if (state === undefined) {
     return new HubError(
       'aborted',

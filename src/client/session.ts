@@ -22,6 +22,7 @@ import type { Link, Transport, UnaryMethod } from './link.ts';
 import type { Logger } from './logger.ts';
 import { Notes } from './notes.ts';
 import { Outbox } from './outbox.ts';
+import { Pacer } from './pacer.ts';
 import type { PublisherLimits } from './publisher.ts';
 import { Publisher } from './publisher.ts';
 import { Settler } from './settler.ts';
@@ -97,6 +98,7 @@ export class Session implements ServerFrameVisitor {
   readonly attachments: Attachments;
   readonly calls: CancelCalls;
   readonly notes: Notes;
+  readonly pacer: Pacer;
   private readonly transport: Transport;
   private readonly options: SessionOptions;
   private readonly outbox: Outbox;
@@ -145,10 +147,11 @@ export class Session implements ServerFrameVisitor {
     this.options = options;
     this.outbox = new Outbox(clock, () => this.speak());
     this.publisher = new Publisher(this.outbox, clock, random, options.publisher);
-    this.settler = new Settler(this.outbox, this.leases, clock, logger);
+    this.notes = new Notes(this.outbox, logger);
+    this.settler = new Settler(this.outbox, this.leases, this.notes, clock, logger);
     this.attachments = new Attachments(this.outbox, clock, logger);
     this.calls = new CancelCalls(this.outbox, clock, random);
-    this.notes = new Notes(this.outbox, logger);
+    this.pacer = new Pacer(clock, () => this.outbox.flush());
   }
 
   get state(): SessionState {
@@ -279,7 +282,9 @@ export class Session implements ServerFrameVisitor {
   private abort(aborts: readonly Abort[]): void {
     const byReason = Map.groupBy(aborts, ({ reason }) => reason);
     for (const [reason, group] of byReason) {
-      this.drop(this.leases.take(group.map(({ lease }) => lease)), reason);
+      const deliveries = this.leases.take(group.map(({ lease }) => lease));
+      for (const delivery of deliveries) delivery.awaitsStop = true;
+      this.drop(deliveries, reason);
     }
   }
 
@@ -447,6 +452,7 @@ export class Session implements ServerFrameVisitor {
     this.settler.over();
     this.calls.over(why);
     this.attachments.over(why);
+    this.pacer.over();
     this.opening?.reject(why);
     this.opening = undefined;
     for (const { reject } of this.waitingForLink.splice(0)) reject(why);

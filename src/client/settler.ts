@@ -10,7 +10,9 @@ import { errorOfRefusal } from '../wire/status.ts';
 import { span } from './checks.ts';
 import type { Delivery, Leases } from './delivery.ts';
 import { mayPass } from './failures.ts';
+import type { Failure } from './handler-error.ts';
 import type { Logger } from './logger.ts';
+import type { Notes } from './notes.ts';
 import type { Outbox } from './outbox.ts';
 
 const RETRY_MS = 200;
@@ -35,6 +37,7 @@ interface Waiting {
 export class Settler {
   private readonly outbox: Outbox;
   private readonly leases: Leases;
+  private readonly notes: Notes;
   private readonly clock: Clock;
   private readonly logger: Logger;
   private readonly writer = new SettleWriter();
@@ -43,14 +46,17 @@ export class Settler {
   private opened = false;
   private readonly retries = new Set<Retry>();
   private waiting: Waiting[] = [];
+  /** Aborted deliveries whose stop is not yet reported. */
+  private readonly stops: Delivery[] = [];
   /** The most settlements in one batch. */
   limit = 1000;
   /** The largest result, in bytes. */
   taskBytes = Infinity;
 
-  constructor(outbox: Outbox, leases: Leases, clock: Clock, logger: Logger) {
+  constructor(outbox: Outbox, leases: Leases, notes: Notes, clock: Clock, logger: Logger) {
     this.outbox = outbox;
     this.leases = leases;
+    this.notes = notes;
     this.clock = clock;
     this.logger = logger;
   }
@@ -80,32 +86,52 @@ export class Settler {
     this.added(delivery);
   }
 
-  /** Fails a task. Does nothing if its lease is no longer held. */
-  failed(delivery: Delivery, error: string, canRetry: boolean, retryAfterMs = 0): void {
-    if (!delivery.held) return;
+  /** Fails a task. If its lease is no longer held, only reports that the work has {@link stopped}. */
+  failed(delivery: Delivery, error: string, canRetry: boolean, retryAfterMs = 0, stack = ''): void {
+    if (!delivery.held) return this.stopped(delivery);
     this.open();
-    this.writer.failed(delivery.frame, delivery.lease, clipped(error), canRetry, span(retryAfterMs));
+    this.writer.failed(delivery.frame, delivery.lease, clipped(error), canRetry, span(retryAfterMs), stack);
     this.added(delivery);
   }
 
   /**
-   * Hands a task back, to be delivered again after `afterMs` at the earliest. Does nothing if its lease is no longer
-   * held.
+   * Hands a task back, to be delivered again after `afterMs` at the earliest. If its lease is no longer held, only
+   * reports that the work has {@link stopped}.
    */
   released(delivery: Delivery, afterMs = 0): void {
-    if (!delivery.held) return;
+    if (!delivery.held) return this.stopped(delivery);
     this.open();
     this.writer.released(delivery.frame, delivery.lease, span(afterMs));
     this.added(delivery);
   }
 
+  /** Settles a task whose handler has thrown. */
+  threw(delivery: Delivery, failure: Failure): void {
+    if (failure.kind === 'later') this.released(delivery, failure.afterMs);
+    else this.failed(delivery, failure.text, failure.kind === 'attempt', 0, failure.stack);
+  }
+
+  /**
+   * Tells the broker that the work on an aborted task has stopped, which frees its slot in the throttle. Does nothing
+   * for other tasks. Best effort: the broker frees the slot after 10 s anyway.
+   */
+  stopped(delivery: Delivery): void {
+    if (!delivery.awaitsStop || this.outbox.ended !== undefined) return;
+    delivery.awaitsStop = false;
+    this.stops.push(delivery);
+    this.outbox.wake();
+  }
+
   /** Sends what has gathered in this turn. */
   speak(): void {
-    if (!this.opened) return;
-    this.opened = false;
-    const part = this.writer.take();
-    this.unacknowledged.set(this.batch, part);
-    this.outbox.say(part);
+    if (this.opened) {
+      this.opened = false;
+      const part = this.writer.take();
+      this.unacknowledged.set(this.batch, part);
+      this.notes.speakProgress();
+      this.outbox.say(part);
+    }
+    if (this.outbox.connected) this.speakStops();
   }
 
   /** Called when a new connection is ready: sends all unacknowledged batches again. */
@@ -160,11 +186,22 @@ export class Settler {
   /** Called when the session has ended: drops all settlements. */
   over(): void {
     this.unacknowledged.clear();
+    this.stops.length = 0;
     if (this.opened) this.writer.take();
     this.opened = false;
     for (const { timer } of this.retries) timer.cancel();
     this.retries.clear();
     this.settleWaiting();
+  }
+
+  /** These batches are not kept: the broker's refusals are ignored, and the leases stay out of {@link pending}. */
+  private speakStops(): void {
+    const { stops, writer } = this;
+    while (stops.length > 0) {
+      writer.open(++this.batch);
+      for (const { frame, lease } of stops.splice(0, this.limit)) writer.released(frame, lease, 0);
+      this.outbox.say(writer.take());
+    }
   }
 
   private open(): void {
@@ -184,6 +221,8 @@ export class Settler {
   private added(delivery: Delivery): void {
     this.leases.remove(delivery);
     delivery.settled = true;
+    // A late completion frees the slot, too.
+    delivery.awaitsStop = false;
     this.sendLarge();
   }
 

@@ -2,10 +2,9 @@ import type * as OpenTelemetryApi from '@opentelemetry/api';
 import type { Attributes, Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
 import { messageOf } from '../std/errors.ts';
 import type { Answer } from '../wire/client-batch.ts';
-import type { TaskFields } from '../wire/task.ts';
 import type { TraceContext } from '../wire/trace-context.ts';
 import { SpanNames, traceContextOf, traceHeaders, TRACEPARENT, TRACESTATE } from '../wire/trace-context.ts';
-import type { ReceivedTask, TaskResult } from './messages.ts';
+import type { OutgoingTask, ReceivedTask, TaskResult } from './messages.ts';
 
 /** The `@opentelemetry/api` module that the program has installed. */
 export type OpenTelemetry = typeof OpenTelemetryApi;
@@ -51,7 +50,7 @@ export class ClientTraces {
   /**
    * Publishes a task with the span context in its headers. @param under parent of the span; default: the active span
    */
-  publish<T>(task: TaskFields, send: (task: TaskFields) => Promise<T>, under?: Context): Promise<T> {
+  publish<T>(task: OutgoingTask, send: (task: OutgoingTask) => Promise<T>, under?: Context): Promise<T> {
     const { SpanKind } = this.api;
     const attributes = about('publish', 'send', task.id, task.to, task.type);
     const span = this.begin(this.names.of('publish', task.type), SpanKind.PRODUCER, attributes, under);
@@ -60,8 +59,8 @@ export class ClientTraces {
 
   /** Publishes a batch under a single span. */
   publishBatch<T>(
-    tasks: readonly TaskFields[],
-    send: (tasks: readonly TaskFields[]) => Promise<T>,
+    tasks: readonly OutgoingTask[],
+    send: (tasks: readonly OutgoingTask[]) => Promise<T>,
   ): Promise<T> {
     const { SpanKind } = this.api;
     const [first] = tasks;
@@ -76,7 +75,7 @@ export class ClientTraces {
   }
 
   /** Traces a request. `ask` publishes under the context that it is given. */
-  request(task: TaskFields, ask: (under: Context) => Promise<TaskResult>): Promise<TaskResult> {
+  request(task: OutgoingTask, ask: (under: Context) => Promise<TaskResult>): Promise<TaskResult> {
     const { SpanKind, context, trace } = this.api;
     const attributes = about('request', undefined, task.id, task.to, task.type);
     const span = this.begin(this.names.of('request', task.type), SpanKind.CLIENT, attributes);
@@ -181,7 +180,7 @@ function failed({ SpanStatusCode }: OpenTelemetry, span: Span, error: unknown): 
   span.setStatus({ code: SpanStatusCode.ERROR, message });
 }
 
-function withContext(task: TaskFields, span: Span): TaskFields {
+function withContext(task: OutgoingTask, span: Span): OutgoingTask {
   return { ...task, headers: { ...task.headers, ...traceHeaders(namedBy(span)) } };
 }
 

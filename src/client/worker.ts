@@ -5,13 +5,14 @@ import { TaskReader } from '../wire/task.ts';
 import type { Attachment } from './attachments.ts';
 import { count, names } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
-import { PermanentError, reasonOf, RetryLater, TaskFailedError } from './failures.ts';
 import { isThenable } from './guarded.ts';
+import { failureOf } from './handler-error.ts';
 import type { Logger } from './logger.ts';
 import { ReceivedTask } from './messages.ts';
 import { answerOf } from './payload.ts';
 import { Prefetch } from './prefetch.ts';
 import type { Session } from './session.ts';
+import { StartGate } from './start-gate.ts';
 import type { ClientTraces, Processing } from './traces.ts';
 import { within } from './within.ts';
 
@@ -38,8 +39,9 @@ export interface TaskContext {
 /**
  * Does a task. What it returns (bytes, text, or plain data) is the result. An error fails the
  * attempt: the task comes again after its back-off, until its attempts are used up;
- * {@link RetryLater} says when, {@link PermanentError} that there is no point. There is none either after a
- * {@link TaskFailedError}: what the handler has asked for has had its own attempts.
+ * `RetryLater` says when, `PermanentError` that there is no point. There is none either after a
+ * `TaskFailedError`: what the handler has asked for has had its own attempts. These errors also count as a `cause`, and
+ * as members of an `AggregateError`.
  */
 export type Handler = (task: ReceivedTask, context: TaskContext) => unknown;
 
@@ -134,6 +136,7 @@ export class TaskWorker implements Worker, Receiver {
   private readonly reader = new TaskReader();
   private readonly prefetch: Prefetch | undefined;
   private readonly queue: Delivery[] = [];
+  private readonly gate: StartGate;
   /** Number of tasks started so far. */
   private begun = 0;
   /** Set while prefetched tasks wait. */
@@ -155,6 +158,7 @@ export class TaskWorker implements Worker, Receiver {
     this.handler = handler;
     this.concurrency = concurrency;
     this.prefetch = prefetch ? new Prefetch(concurrency, clock) : undefined;
+    this.gate = new StartGate(session.pacer, clock, () => this.pump());
     this.clock = clock;
     this.logger = logger;
     this.traces = traces;
@@ -191,13 +195,14 @@ export class TaskWorker implements Worker, Receiver {
     }
     const place = this.queue.indexOf(delivery);
     if (place >= 0) this.queue.splice(place, 1);
+    this.session.settler.stopped(delivery);
   }
 
   lost(error: HubError): void {
     this.stall?.cancel();
     this.abortAll(error);
     // If only this attachment was lost, its tasks are still held. It is not their fault, so this must not be an attempt.
-    for (const delivery of [...this.queue.splice(0), ...this.jobs.keys()])
+    for (const delivery of [...this.queue.splice(0), ...this.heldJobs()])
       this.session.settler.released(delivery);
     if (this.closing === undefined) this.end.reject(error);
   }
@@ -213,7 +218,7 @@ export class TaskWorker implements Worker, Receiver {
     for (const delivery of this.queue.splice(0)) this.session.settler.released(delivery);
     if (this.jobs.size > 0)
       await within(this.clock, graceMs, new Promise<void>((resolve) => (this.finished = resolve)));
-    const late = [...this.jobs.keys()];
+    const late = this.heldJobs();
     this.abortAll(new HubError('cancelled', 'the worker is closing'));
     for (const delivery of late) this.session.settler.released(delivery);
     await this.session.settler.whenAcknowledged();
@@ -227,12 +232,14 @@ export class TaskWorker implements Worker, Receiver {
     }
   }
 
+  /** The running tasks that were not aborted. Aborted ones keep their slots until their handlers return. */
+  private heldJobs(): Delivery[] {
+    return [...this.jobs.keys()].filter(({ held }) => held);
+  }
+
   private pump(): void {
-    while (this.jobs.size < this.concurrency) {
-      const delivery = this.queue.shift();
-      if (delivery === undefined) return;
-      this.begin(delivery);
-    }
+    const { queue, jobs, gate } = this;
+    while (queue.length > 0 && jobs.size < this.concurrency && gate.admit()) this.begin(queue.shift()!);
   }
 
   /** Hands prefetched tasks back when the handlers become slow. */
@@ -271,16 +278,17 @@ export class TaskWorker implements Worker, Receiver {
       return this.failed(delivery, error);
     }
     if (!isThenable(value)) return this.completed(delivery, value);
+    const finished = this.gate.suspended();
     value.then(
       (result) => {
         // Who has given up may return half a text. That must not become the result.
         if (job.hasGivenUp) this.failed(delivery, job.signal.reason);
         else this.completed(delivery, result);
-        this.pump();
+        finished();
       },
       (error: unknown) => {
         this.failed(delivery, error);
-        this.pump();
+        finished();
       },
     );
   }
@@ -300,22 +308,22 @@ export class TaskWorker implements Worker, Receiver {
     const job = this.jobs.get(delivery);
     job?.processing?.failed(error);
     const facts = { err: error, task: job?.task, mailbox: this.mailbox, attempt: delivery.attempt };
-    if (error instanceof RetryLater) {
-      this.logger.debug(facts, 'a task is given back for a while');
-      this.session.settler.released(delivery, error.ms);
-    } else {
-      const canRetry = !isPermanent(error);
+    const failure = failureOf(error);
+    if (failure.kind === 'later') this.logger.debug(facts, 'a task is given back for a while');
+    else {
       // An aborted handler is expected to throw.
       this.logger[delivery.held ? 'warn' : 'debug'](
         facts,
-        canRetry ? 'a task failed; it is tried again if it has attempts left' : 'a task failed for good',
+        failure.kind === 'attempt'
+          ? 'a task failed; it is tried again if it has attempts left'
+          : 'a task failed for good',
       );
-      this.session.settler.failed(delivery, reasonOf(error), canRetry);
     }
+    this.session.settler.threw(delivery, failure);
     this.done(delivery);
   }
 
-  /** Frees the place of an aborted handler that does not end. The broker has already given it to another task. */
+  /** Frees the place of an aborted handler that does not end. The broker frees its throttle slot at the same time. */
   private abandon(delivery: Delivery, reason: string): void {
     const job = this.jobs.get(delivery);
     this.logger.warn(
@@ -392,13 +400,4 @@ class Job implements TaskContext {
     this.reason ??= reason;
     this.controller?.abort(reason);
   }
-}
-
-/**
- * Includes input that can't be decoded and results that can't be encoded: a retry would not help. Another task that the
- * handler has asked for and that was given up has had all its attempts: with each level of agents they would multiply.
- */
-function isPermanent(error: unknown): boolean {
-  if (error instanceof TaskFailedError) return error.result.outcome !== 'expired';
-  return error instanceof PermanentError || (error instanceof HubError && error.code === 'invalid');
 }

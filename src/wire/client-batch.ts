@@ -89,6 +89,24 @@ export class PublishWriter extends BatchWriter {
   }
 }
 
+/**
+ * A copy of a batch from a {@link PublishWriter} with `Publish.check_duplicates` set. The original stays as it is, for
+ * sending it again.
+ */
+export function withDuplicateChecks(batch: Buffer, indexes: readonly number[]): Buffer {
+  const writer = new ByteWriter(batch.length + 3 * indexes.length + 16);
+  writer.u8(batch[0]!);
+  const length = writer.lengthLater();
+  // Both batches have a key and a length of the same size.
+  writer.bytes(batch, writer.length, batch.length);
+  writer.u8(0x22);
+  const listLength = writer.lengthLater();
+  for (const index of indexes) writer.varint(index);
+  writer.setLength(listLength);
+  writer.setLength(length);
+  return writer.written();
+}
+
 /** Writes batches of settlements: `ClientFrame.settle`. The lease is copied from `bytes` at offset `lease`. */
 export class SettleWriter extends BatchWriter {
   constructor() {
@@ -118,7 +136,14 @@ export class SettleWriter extends BatchWriter {
   }
 
   /** @param retryAfterMs overrides the back-off; 0 keeps the task's own. */
-  failed(bytes: Uint8Array, lease: number, error: string, retryable: boolean, retryAfterMs: number): void {
+  failed(
+    bytes: Uint8Array,
+    lease: number,
+    error: string,
+    retryable: boolean,
+    retryAfterMs: number,
+    stack = '',
+  ): void {
     const { writer } = this;
     const start = this.item(bytes, lease, 0x1a);
     if (error.length > 0) {
@@ -132,6 +157,10 @@ export class SettleWriter extends BatchWriter {
     if (retryAfterMs > 0) {
       writer.u8(0x18);
       writer.varint(retryAfterMs);
+    }
+    if (stack.length > 0) {
+      writer.u8(0x32);
+      writer.string(stack);
     }
     this.done(start);
   }

@@ -277,7 +277,7 @@ describe('what does not go well', () => {
     await (await hubOf(broker)).work('loud', handler);
     const planner = await hubOf(broker);
     for (const to of ['quiet', 'loud']) await expect(planner.request({ to })).rejects.toThrow('no such form');
-    const facts = expect.objectContaining({ err, mailbox: 'loud' });
+    const facts = expect.stringMatching(/PermanentError: no such form.*mailbox: 'loud'/s);
     expect(seen.mock.calls).toEqual([['agenthub:', 'a task failed for good', facts]]);
     seen.mockRestore();
   });

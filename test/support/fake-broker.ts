@@ -45,6 +45,8 @@ export class FakeLink implements Link {
   destroyed = false;
   /** The answer to all unary calls; an error refuses them. */
   answer: object = {};
+  /** The requests of the unary calls. */
+  readonly calls: object[] = [];
   private readonly events: LinkEvents;
   private readonly heard: (frame: ClientFrame, link: FakeLink) => void;
 
@@ -71,8 +73,9 @@ export class FakeLink implements Link {
 
   call<I extends DescMessage, O extends DescMessage>(
     method: { readonly output: O },
-    _request: MessageShape<I>,
+    request: MessageShape<I>,
   ): Promise<MessageShape<O>> {
+    this.calls.push(request);
     // As grpc-js does.
     if (this.destroyed) return Promise.reject(new Error('Channel has been shut down'));
     if (this.answer instanceof HubError) return Promise.reject(this.answer);

@@ -212,8 +212,9 @@ export class MoodyBroker extends FakeBroker {
         this.settledBy.set(key, batch);
         if (before === batch || this.refused.has(key)) continue;
         if (before !== undefined) this.faults.push(`${verdict.case}, though it was settled before`);
-        // The first completion of a task counts, whoever has the lease.
-        if (this.lost.has(key) && (verdict.case === 'failed' || verdict.case === 'released'))
+        // The first completion of a task counts, whoever has the lease. A plain release reports the stop of the work.
+        const isDelayed = verdict.case === 'released' && verdict.value.afterMs > 0;
+        if (this.lost.has(key) && (verdict.case === 'failed' || isDelayed))
           this.faults.push(`${verdict.case}, though its lease was lost`);
       }
     }

@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { describe, expect, test } from '@jest/globals';
 import type { ConnectOptions } from '../../../src/client/connect.ts';
 import { addressFromEnv, connect } from '../../../src/client/connect.ts';
+import { checkNodeVersion } from '../../../src/client/node-version.ts';
 import { unreachable } from '../../../src/client/unreachable.ts';
 import { HubError } from '../../../src/std/errors.ts';
 
@@ -35,6 +36,21 @@ test.each(['', 'http://localhost:50051', 'HTTPS://hub.example'])(
     await expect(connect({ address })).rejects.toMatchObject({ code: 'invalid', field: 'address' });
   },
 );
+
+test('connect refuses an old Node before it dials', async () => {
+  const { node } = process.versions;
+  Object.defineProperty(process.versions, 'node', { value: '20.19.0' });
+  const connected = connect({ address: 'localhost:1', connectTimeoutMs: 0 });
+  Object.defineProperty(process.versions, 'node', { value: node });
+  await expect(connected).rejects.toMatchObject({
+    code: 'precondition',
+    message: 'AgentHub needs Node 24 or newer, and this is 20.19.0',
+  });
+});
+
+test('Node versions are compared as numbers', () => {
+  expect(() => checkNodeVersion('100.0.0')).not.toThrow();
+});
 
 test('an address alone is refused, and not taken for the default one', async () => {
   await expect(connect('hub.example:50051' as ConnectOptions)).rejects.toMatchObject({

@@ -1,6 +1,8 @@
-import { expect, test } from '@jest/globals';
+import { format } from 'node:util';
+import { expect, jest, test } from '@jest/globals';
 import { pino } from 'pino';
 import { guarded } from '../../../src/client/guarded.ts';
+import { warnings } from '../../../src/client/logger.ts';
 
 test.each([
   [
@@ -21,4 +23,16 @@ test.each([
       err: { message: 'bug', stack: expect.stringContaining('logger.test.ts') },
     },
   ]);
+});
+
+test("the default logger escapes control characters in users' text, and keeps stack traces readable", () => {
+  const printed = jest.spyOn(console, 'error').mockReturnValue();
+  const err = new Error('title\u001b]0;x\u0007', { cause: new Error('clear\u009b2J\r') });
+  warnings.warn({ err, task: 'id\u001b[31m' }, 'a request waits: nobody works on a\u001b[2J\nb');
+  const output = format(...printed.mock.calls[0]!);
+  printed.mockRestore();
+  expect(output.replaceAll('\n', '')).not.toMatch(/\p{Cc}/u);
+  expect(output).toContain('nobody works on a\\x1B[2J\\x0Ab');
+  expect(output).toMatch(/title\\x1B]0;x\\x07\n +at /);
+  expect(output).toContain('clear\\x9B2J\\x0D');
 });

@@ -1,4 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
+import { Body, fieldsOf } from '../../../src/client/messages.ts';
+import type { TaskInput } from '../../../src/client/messages.ts';
 import { encodePayload } from '../../../src/client/payload.ts';
 
 class Ping {}
@@ -6,6 +8,18 @@ class Ping {}
 class Point {
   readonly x = 1;
 }
+
+class Account {
+  readonly #balance = 5;
+
+  get balance(): number {
+    return this.#balance;
+  }
+}
+
+const shared = { n: 1 };
+const cycle: { next: object[] } = { next: [] };
+cycle.next.push(cycle);
 
 const floats = new Float32Array([1, 2, 3]);
 
@@ -29,6 +43,11 @@ describe('a payload', () => {
     [{ none: {}, left: undefined, list: [{}, Object.create(null)] }, '{"none":{},"list":[{},{}]}'],
     [{ at: new Date(0), at2: {} }, '{"at":"1970-01-01T00:00:00.000Z","at2":{}}'],
     [new Ping(), '{}'],
+    [[shared, shared, undefined], '[{"n":1},{"n":1},null]'],
+    [{ bytes: Buffer.from([1]) }, '{"bytes":{"type":"Buffer","data":[1]}}'],
+    [{ cut: '\ud83d' }, '{"cut":"\\ud83d"}'],
+    [{ url: new URL('https://a.example'), n: Object(2) as object }, '{"url":"https://a.example/","n":2}'],
+    [{ own: { toJSON: (key: string) => key, hidden: NaN } }, '{"own":"own"}'],
     [new Point(), '{"x":1}'],
     [Object.assign(new Map(), { toJSON: () => ({}) }), '{}'],
   ])('of data is sent as JSON: %j', (value, json) => {
@@ -36,18 +55,65 @@ describe('a payload', () => {
   });
 
   test.each<[string, unknown]>([
-    ['Promise would be lost); await it', Promise.resolve('hi')],
-    ['Promise in "summary"', { id: 1, summary: Promise.resolve('hi') }],
-    ['Map', new Map([[1, 2]])],
-    ['Set', [new Set([1])]],
-    ['Error in "error"', { error: new Error('lost') }],
-    ['Blob', new Blob(['hi'])],
-    ['a function', () => 1],
-    ['a symbol', Symbol('hi')],
-  ])('of which JSON would keep nothing is refused: %s', (what, value) => {
+    ["task.payload is a Promise, which can't be written as JSON; await it", Promise.resolve('hi')],
+    ['task.payload.summary is a Promise', { id: 1, summary: Promise.resolve('hi') }],
+    ['task.payload is NaN', NaN],
+    ['task.payload.items[2].score is NaN', { items: [1, 2, { score: NaN }] }],
+    ['task.payload["a b"] is -Infinity', { 'a b': -Infinity }],
+    ['task.payload[0] is Infinity', [Object(Infinity)]],
+    ['task.payload.own.n is NaN', { own: { toJSON: () => ({ n: NaN }) } }],
+    ['task.payload.id is a bigint', { id: 1n }],
+    ['task.payload.at is an invalid Date', { at: new Date(NaN) }],
+    ['task.payload is a Map', Object.assign(new Map([[1, 2]]), { name: 'x' })],
+    ['task.payload[0] is a Set', [new Set([1])]],
+    ['task.payload.error is an Error', { error: Object.assign(new Error('lost'), { code: 5 }) }],
+    ['task.payload.vector is binary data', { vector: floats }],
+    ['task.payload.file is binary data', { file: new ArrayBuffer(1) }],
+    ['task.payload is an instance of Blob', new Blob(['hi'])],
+    ['task.payload.pattern is an instance of RegExp', { pattern: /x/ }],
+    ['task.payload.account is an object with private content', { account: new Account() }],
+    ['task.payload.next[0] is a circular reference', cycle],
+    ['task.payload is a function', () => 1],
+    ['task.payload.text is a function', { text: () => 1 }],
+    ['task.payload[0] is a symbol', [Symbol('hi')]],
+    ['its toJSON() returns undefined', { toJSON: () => undefined }],
+    ['task.payload must be well-formed Unicode', '😀'.slice(0, 1)],
+  ])('that would lose content is refused with the path: %s', (what, value) => {
     const message = expect.stringContaining(what);
     expect(() => encodePayload(value, 'task.payload')).toThrow(
       expect.objectContaining({ code: 'invalid', field: 'task.payload', message }),
     );
+  });
+});
+
+test.each<[string, object]>([
+  ['task.headers', { headers: new Map([['a', 'b']]) }],
+  ['task.headers', { headers: new Headers({ a: 'b' }) }],
+  ['task.headers', { headers: 'a=b' }],
+  ['task.headers.a', { headers: { a: '\ud83d' } }],
+  ['task.headers.a\ufffd', { headers: { 'a\ud83d': 'b' } }],
+  ['task.contentType', { contentType: '\ud83d' }],
+])('a task is refused if %s would not arrive as given: %j', (field, task) => {
+  expect(() => fieldsOf({ to: 'x', ...task } as TaskInput, 'id', '')).toThrow(
+    expect.objectContaining({ code: 'invalid', field }),
+  );
+});
+
+describe('a received payload', () => {
+  test.each<[string, unknown]>([
+    ['9007199254740993', 9007199254740993n],
+    ['{"id": -12345678901234567890, "n": [1, 1.5]}', { id: -12345678901234567890n, n: [1, 1.5] }],
+    [JSON.stringify([2 ** 53 - 1, 2 ** 60, 1e20, 1e30]), [2 ** 53 - 1, 2 ** 60, 1e20, 1e30]],
+    ['["a 12345678901234567890", 12345678901234567890.5]', ['a 12345678901234567890', 1.2345678901234567e19]],
+  ])('keeps every digit of its integers: %s', (json, value) => {
+    expect(new Body(Buffer.from(json), 'application/json').json()).toEqual(value);
+  });
+
+  test.each(['text', 'json'] as const)('in Latin-1 is refused by %s()', (method) => {
+    expect(() => new Body(Buffer.from('"Zürich"', 'latin1'), '')[method]()).toThrow('payload is not UTF-8');
+  });
+
+  test('may contain the replacement character itself', () => {
+    expect(new Body(Buffer.from('a\ufffd'), '').text()).toBe('a\ufffd');
   });
 });

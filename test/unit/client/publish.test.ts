@@ -20,7 +20,7 @@ describe('publishing', () => {
     const ids = broker.link.publishes[0]!.tasks.map(({ id }) => id);
     expect(new Set(ids).size).toBe(50);
     expect(await handles).toEqual(
-      ids.map((id) => ({ id, mailbox: 'x', durability: 'synced', recipients: undefined })),
+      ids.map((id) => ({ id, mailbox: 'x', durability: 'synced', recipients: undefined, duplicate: false })),
     );
   });
 

@@ -4,6 +4,7 @@ import { describe, expect, jest, test } from '@jest/globals';
 import { PermanentError, RetryLater } from '../../../src/client/failures.ts';
 import type { Delivery } from '../../../src/client/delivery.ts';
 import type { Hub } from '../../../src/client/hub.ts';
+import { PROBE_MS } from '../../../src/client/start-gate.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { ServerFrameSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
@@ -172,7 +173,7 @@ describe('after a broken connection', () => {
     const [first] = broker.links;
     first!.deliver(1, leaseNo(1), { id: 'slow' });
     first!.deliver(1, leaseNo(2), { id: 'quick' });
-    await broker.settle();
+    await broker.pass(PROBE_MS);
     expect(first!.settlements.map(({ lease }) => lease)).toEqual([Buffer.from(leaseNo(2))]);
 
     broker.manners.published = true;
@@ -213,7 +214,7 @@ describe('after a broken connection', () => {
     await working;
     for (const [index, id] of ['ignores it', 'gives up', 'fails'].entries())
       broker.link.deliver(1, leaseNo(index + 1), { id });
-    await broker.settle();
+    await broker.pass(PROBE_MS);
 
     broker.manners.resumed = false;
     broker.link.break(broken());
@@ -930,7 +931,7 @@ describe('attachments', () => {
 });
 
 describe('a worker', () => {
-  test('runs as many as it may, and settles all of a turn in one batch', async () => {
+  test('runs as many handlers as it may, and sends their results', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     let running = 0;
@@ -961,7 +962,6 @@ describe('a worker', () => {
     });
     await broker.settle();
     expect(most).toBe(2);
-    expect(broker.link.settles).toHaveLength(1);
     const completed = broker.link.settlements.map(({ verdict }) => verdict.value);
     expect(completed).toMatchObject([1, 2, 3, 4].map(() => ({ contentType: 'application/json' })));
     expect(Buffer.from((completed[3] as { payload: Uint8Array }).payload).toString()).toBe(
@@ -989,16 +989,16 @@ describe('a worker', () => {
       broker.link.frames.flatMap((frame) => frame.window.map(({ window }) => window));
 
     deliver(2);
-    await broker.pass(1);
-    // Two in a millisecond are a hundred in fifty.
-    expect(windows()).toEqual([102]);
+    await broker.pass(2);
+    // The first handler runs alone. Two tasks in 2 ms are 50 in 50 ms.
+    expect(windows()).toEqual([52]);
 
     ms = 60_000;
-    deliver(102);
+    deliver(52);
     await broker.pass(1_000);
-    expect(windows()).toEqual([102, 2]);
+    expect(windows()).toEqual([52, 2]);
     const released = broker.link.settlements.filter(({ verdict }) => verdict.case === 'released');
-    expect(released).toHaveLength(100);
+    expect(released).toHaveLength(50);
   });
 
   test('an error fails the attempt, and says whether there is a point in another one', async () => {
@@ -1076,14 +1076,14 @@ describe('a worker', () => {
     [{ code: 402 }, '{ code: 402 }'],
     [
       new TypeError('fetch failed', { cause: new Error('connect ECONNREFUSED') }),
-      'fetch failed: connect ECONNREFUSED',
+      'TypeError: fetch failed: connect ECONNREFUSED',
     ],
     [new Error('can not read it: gone', { cause: new Error('gone') }), 'can not read it: gone'],
     [
       new AggregateError([new Error('::1 refuses'), new Error('127.0.0.1 refuses')]),
-      '::1 refuses; 127.0.0.1 refuses',
+      'AggregateError: ::1 refuses; 127.0.0.1 refuses',
     ],
-    [runInNewContext("new AggregateError([new Error('no route')])"), 'no route'],
+    [runInNewContext("new AggregateError([new Error('no route')])"), 'AggregateError: no route'],
     [new RangeError(), 'RangeError'],
   ])('whose handler fails says why, also if only the cause does: %s', async (thrown, error) => {
     const broker = new FakeBroker();
@@ -1121,7 +1121,7 @@ describe('a worker', () => {
     ]);
   });
 
-  test('hears when its work is of no use any more, and then only a success is told', async () => {
+  test('hears when its work is of no use any more, and reports no failure for it', async () => {
     const warn = jest.fn();
     const broker = new FakeBroker();
     const hub = await broker.connected({ logger: { ...silent, warn } });
@@ -1144,7 +1144,7 @@ describe('a worker', () => {
     broker.link.say({ abort: [1, 2].map((n) => ({ lease: leaseNo(n), reason: 'cancelled by planner' })) });
     await broker.settle();
     expect(reasons).toEqual(['cancelled by planner']);
-    expect(broker.link.settles).toEqual([]);
+    expect(broker.link.settlements.map(({ verdict }) => verdict.case)).toEqual(['released', 'released']);
     expect(warn).not.toHaveBeenCalled();
   });
 
@@ -1241,7 +1241,7 @@ describe('a worker', () => {
       broker.link.deliver(1, leaseNo(2 * index), { id: `${ms}` });
       broker.link.deliver(1, leaseNo(2 * index + 1), { id: `${ms}` }, 2);
     }
-    await broker.settle();
+    await broker.pass(PROBE_MS);
     const most = 0xffff_ffff;
     const extended = broker.link.frames.flatMap(({ extend }) => extend.map(({ runMs }) => runMs));
     expect(extended).toEqual([most, most, 0, 0]);

@@ -1,0 +1,126 @@
+import { types } from 'node:util';
+import { HubError, messageOf } from '../std/errors.ts';
+import { bad } from './checks.ts';
+
+/** A part of a value that JSON can't represent. */
+interface Loss {
+  /** Relative to the value, such as `.items[2].score`. */
+  readonly path: string;
+  readonly what: string;
+  readonly remedy: string;
+}
+
+const PLAIN_DATA = 'give bytes, text, or plain data';
+const IDENTIFIER = /^[A-Za-z_$][\w$]*$/;
+/** Matches every JSON text with an integer beyond 2^53, and few others. */
+const LONG_INTEGER = /(?:^|[\s:,[])-?\d{16,}(?![\d.eE])/;
+
+/**
+ * Serializes a value as `JSON.stringify` does, but refuses content that would be changed or dropped.
+ *
+ * @throws HubError `invalid`, with the path of the content below `field`.
+ */
+export function stringifyJson(value: unknown, field: string): string {
+  let loss: Loss | undefined;
+  let json: string | undefined;
+  try {
+    loss = lossIn(value, '', []);
+    if (loss === undefined) json = JSON.stringify(value);
+  } catch (cause) {
+    const message = `${field} can't be written as JSON (${messageOf(cause)}); ${PLAIN_DATA}`;
+    throw new HubError('invalid', message, { field, cause });
+  }
+  if (json !== undefined) return json;
+  if (loss === undefined) throw bad(field, "can't be written as JSON: its toJSON() returns undefined");
+  const message = `${field}${loss.path} is ${loss.what}, which can't be written as JSON; ${loss.remedy}`;
+  throw new HubError('invalid', message, { field });
+}
+
+/** Parses JSON. An integer that a number would round becomes a bigint. @throws SyntaxError */
+export function parseJson(text: string): unknown {
+  return LONG_INTEGER.test(text) ? JSON.parse(text, exactInteger) : JSON.parse(text);
+}
+
+function exactInteger(_key: string, value: unknown, context?: { readonly source?: string }): unknown {
+  if (typeof value !== 'number' || Number.isSafeInteger(value)) return value;
+  const source = context?.source ?? '';
+  // A large number that JavaScript has written reads back as the same digits.
+  return /^-?\d+$/.test(source) && source !== String(value) ? BigInt(source) : value;
+}
+
+/** Allocates paths only on the way out of a loss, because every payload passes through here. */
+function lossIn(given: unknown, key: string | number, ancestors: object[]): Loss | undefined {
+  if (typeof given === 'string' || typeof given === 'boolean' || given === undefined || given === null)
+    return undefined;
+  if (typeof given === 'number') return lossInNumber(given);
+  const { toJSON } = given as { readonly toJSON?: unknown };
+  if (typeof toJSON !== 'function') return lossInSerialized(given, ancestors);
+  if (types.isDate(given) && Number.isNaN(given.getTime()))
+    return loss('an invalid Date', 'give a valid one, or null');
+  return lossInSerialized(toJSON.call(given, String(key)), ancestors);
+}
+
+function lossInSerialized(value: unknown, ancestors: object[]): Loss | undefined {
+  if (typeof value === 'number') return lossInNumber(value);
+  if (typeof value === 'bigint') return loss('a bigint', 'convert it to a string or a number');
+  if (typeof value === 'function' || typeof value === 'symbol') return loss(`a ${typeof value}`, PLAIN_DATA);
+  if (typeof value !== 'object' || value === null) return undefined;
+  if (ancestors.includes(value)) return loss('a circular reference', 'remove it');
+  ancestors.push(value);
+  const found = Array.isArray(value) ? lossInArray(value, ancestors) : lossInObject(value, ancestors);
+  ancestors.pop();
+  return found;
+}
+
+function lossInNumber(value: number): Loss | undefined {
+  return Number.isFinite(value) ? undefined : loss(String(value), 'give a finite number, a string, or null');
+}
+
+function lossInArray(items: readonly unknown[], ancestors: object[]): Loss | undefined {
+  for (let index = 0; index < items.length; index++) {
+    const found = lossIn(items[index], index, ancestors);
+    if (found) return { ...found, path: `[${index}]${found.path}` };
+  }
+  return undefined;
+}
+
+function lossInObject(object: object, ancestors: object[]): Loss | undefined {
+  const keys = Object.keys(object);
+  if (Object.getPrototypeOf(object) !== Object.prototype) {
+    if (types.isBoxedPrimitive(object)) return lossInSerialized(object.valueOf(), ancestors);
+    const found = lossInInstance(object, keys.length > 0);
+    if (found) return found;
+  }
+  for (const key of keys) {
+    const found = lossIn(object[key as keyof typeof object], key, ancestors);
+    if (found === undefined) continue;
+    const step = IDENTIFIER.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
+    return { ...found, path: step + found.path };
+  }
+  return undefined;
+}
+
+/** Finds objects whose content is not in their own enumerable properties. */
+function lossInInstance(object: object, hasProperties: boolean): Loss | undefined {
+  if (types.isPromise(object)) return loss('a Promise', 'await it');
+  if (types.isMap(object)) return loss('a Map', 'convert it with Object.fromEntries()');
+  if (types.isSet(object)) return loss('a Set', 'convert it to an array');
+  if (Error.isError(object)) return loss('an Error', 'give its message');
+  if (ArrayBuffer.isView(object) || types.isAnyArrayBuffer(object))
+    return loss('binary data', 'convert it to base64 or an array, or send it as the whole payload');
+  if (hasProperties) return undefined;
+  const tag = Object.prototype.toString.call(object).slice('[object '.length, -1);
+  if (tag !== 'Object') return loss(`an instance of ${tag}`, PLAIN_DATA);
+  return Symbol.iterator in object || inheritsGetter(object)
+    ? loss('an object with private content', 'give it a toJSON() method')
+    : undefined;
+}
+
+function inheritsGetter(object: object): boolean {
+  const descriptors = Object.getOwnPropertyDescriptors(Object.getPrototypeOf(object) ?? {});
+  return Object.entries(descriptors).some(([name, one]) => name !== '__proto__' && one.get !== undefined);
+}
+
+function loss(what: string, remedy: string): Loss {
+  return { path: '', what, remedy };
+}

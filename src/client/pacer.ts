@@ -1,0 +1,116 @@
+import type { Clock } from '../std/clock.ts';
+
+/** A turn of the event loop that takes this long counts as blocked. */
+export const SLICE_MS = 250;
+/** The pause after a blocked turn, as a share of that turn. Large results need several round trips to leave. */
+const PAUSE_SHARE = 0.05;
+const MAX_PAUSE_MS = 200;
+/** One more asynchronous handler may start per turn for each so many that have started without blocking. */
+const RAMP_STARTS = 16;
+
+/**
+ * Decides when the handlers of a connection may start, so that handlers that block the event loop don't hold back
+ * heartbeats and settlements.
+ *
+ * Handlers start back to back until the turn of the event loop has taken {@link SLICE_MS}; a pause for I/O follows. An
+ * asynchronous handler may block later, when the SDK can't interrupt. So these start one per turn at first, and in
+ * growing numbers while no turn is blocked.
+ */
+export class Pacer {
+  /** How many turns that started a handler were blocked. */
+  blockedTurns = 0;
+  private readonly clock: Clock;
+  private readonly flush: () => void;
+  /** Callers that were not admitted, served round-robin. */
+  private readonly waiting = new Set<() => void>();
+  /** When the first handler of this turn started; undefined if none has. */
+  private turnStart: number | undefined;
+  /** When the event loop was last known not to be blocked. */
+  private lastActive: number;
+  private asyncInTurn = 0;
+  private asyncSinceBlocked = 0;
+  private pauses = 0;
+  private isOver = false;
+
+  /** @param flush writes pending messages to the connection */
+  constructor(clock: Clock, flush: () => void) {
+    this.clock = clock;
+    this.flush = flush;
+    this.lastActive = clock.elapsed();
+  }
+
+  /** Whether a handler may start now. If not, `retry` is called once when it may. */
+  admit(retry: () => void): boolean {
+    if (this.isOver) return true;
+    const now = this.clock.elapsed();
+    if (!this.hasRoom(now)) {
+      this.waiting.add(retry);
+      return false;
+    }
+    if (this.turnStart === undefined) this.beginTurn(now);
+    return true;
+  }
+
+  /** Called when an admitted handler has returned a promise. */
+  suspended(): void {
+    this.asyncInTurn++;
+    this.asyncSinceBlocked++;
+  }
+
+  /** Called when such a promise has settled, and the handler's settlement is queued. */
+  finished(): void {
+    const now = this.clock.elapsed();
+    // Waiting and blocking look the same from here, and a minimal pause is cheap in both cases.
+    if (now - this.lastActive >= SLICE_MS) this.pause(0);
+    this.lastActive = now;
+  }
+
+  /** Called when the session has ended: there is nothing left to send, so all handlers may start. */
+  over(): void {
+    this.isOver = true;
+    const waiting = [...this.waiting];
+    this.waiting.clear();
+    for (const retry of waiting) retry();
+  }
+
+  private hasRoom(now: number): boolean {
+    if (this.pauses > 0 || this.asyncInTurn > this.asyncSinceBlocked / RAMP_STARTS) return false;
+    return this.turnStart === undefined || now - this.turnStart < SLICE_MS;
+  }
+
+  private beginTurn(start: number): void {
+    // The tasks after an idle time may be of another kind.
+    if (start - this.lastActive >= SLICE_MS) this.asyncSinceBlocked = 0;
+    this.turnStart = this.lastActive = start;
+    this.clock.soon(() => {
+      this.lastActive = this.clock.elapsed();
+      this.turnStart = undefined;
+      this.asyncInTurn = 0;
+      const turnMs = this.lastActive - start;
+      if (turnMs < SLICE_MS) return this.resume();
+      this.blockedTurns++;
+      this.pause(Math.min(turnMs * PAUSE_SHARE, MAX_PAUSE_MS));
+    });
+  }
+
+  private pause(ms: number): void {
+    const { clock } = this;
+    this.pauses++;
+    this.asyncSinceBlocked = 0;
+    this.flush();
+    const end = (): void => {
+      this.pauses--;
+      this.resume();
+    };
+    // An overdue heartbeat takes one more turn to be written, and HTTP/2 another one to send it.
+    clock.after(ms, () => clock.soon(() => clock.soon(end)));
+  }
+
+  private resume(): void {
+    for (const retry of this.waiting) {
+      if (!this.hasRoom(this.clock.elapsed())) return;
+      this.waiting.delete(retry);
+      retry();
+    }
+  }
+}

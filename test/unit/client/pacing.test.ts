@@ -1,0 +1,131 @@
+import { expect, jest, test } from '@jest/globals';
+import type { Hub } from '../../../src/client/hub.ts';
+import { PROBE_MS } from '../../../src/client/start-gate.ts';
+import { sleep } from '../../../src/std/clock.ts';
+import { FakeBroker, leaseNo } from '../../support/fake-broker.ts';
+
+type Attach = (hub: Hub, handler: () => unknown) => Promise<unknown>;
+
+const work: Attach = (hub, handler) => hub.work('w', handler, { concurrency: 10_000 });
+const KINDS = Object.entries<Attach>({
+  worker: work,
+  'batch worker': (hub, handler) => hub.workBatch('w', handler),
+  listener: (hub, handler) => hub.listen('w', handler),
+});
+const never = (): Promise<void> => new Promise(() => {});
+
+/** A connection whose handlers can block the virtual event loop. */
+class Scene {
+  readonly broker = new FakeBroker();
+  private blockedMs = 0;
+  private delivered = 0;
+
+  constructor() {
+    const { clock } = this.broker;
+    jest.spyOn(clock, 'elapsed').mockImplementation(() => clock.now() + this.blockedMs);
+  }
+
+  block(ms: number): void {
+    this.blockedMs += ms;
+  }
+
+  async attach(attach: (hub: Hub) => Promise<unknown>): Promise<Hub> {
+    const hub = await this.broker.connected();
+    const attached = attach(hub);
+    await this.broker.settle();
+    await attached;
+    return hub;
+  }
+
+  /** Delivers tasks in separate frames, all in one turn. */
+  deliver(count: number, attachment = 1): void {
+    for (let left = count; left > 0; left--)
+      this.broker.link.deliver(attachment, leaseNo(++this.delivered), {});
+  }
+}
+
+test.each(
+  KINDS.flatMap(([kind, attach]) => [
+    [kind, 'at once', attach, undefined] as const,
+    [kind, 'after a timer', attach, 50] as const,
+  ]),
+)(
+  'a %s that blocks %s sends its messages before its next handler starts',
+  async (_kind, _when, attach, waitMs) => {
+    const scene = new Scene();
+    const { broker } = scene;
+    const sentAtStart: number[] = [];
+    const block = (): void => {
+      scene.block(3_000);
+      void hub.publish({ to: 'x' });
+    };
+    const hub = await scene.attach((own) =>
+      attach(own, () => {
+        sentAtStart.push(broker.link.publishes.length);
+        return waitMs === undefined ? block() : sleep(broker.clock, waitMs).then(block);
+      }),
+    );
+    scene.deliver(4);
+    await broker.pass(2_000);
+    expect(sentAtStart).toEqual([0, 1, 2, 3]);
+  },
+);
+
+test('quick synchronous handlers run in one turn, and are settled in one batch', async () => {
+  const scene = new Scene();
+  await scene.attach((hub) => work(hub, () => scene.block(0.1)));
+  scene.deliver(500);
+  await scene.broker.settle();
+  expect(scene.broker.link.settles.map(({ settlements }) => settlements.length)).toEqual([500]);
+});
+
+test('asynchronous handlers that do not block reach the full concurrency after one probe', async () => {
+  const scene = new Scene();
+  const handler = jest.fn(never);
+  await scene.attach((hub) => work(hub, handler));
+  scene.deliver(500);
+  await scene.broker.pass(PROBE_MS);
+  expect(handler).toHaveBeenCalledTimes(500);
+  // By now many start in one turn.
+  scene.deliver(30);
+  expect(handler).toHaveBeenCalledTimes(530);
+});
+
+test('after an idle time, asynchronous handlers start one per turn again', async () => {
+  const scene = new Scene();
+  const handler = jest.fn(() => Promise.resolve());
+  await scene.attach((hub) => work(hub, handler));
+  scene.deliver(100);
+  await scene.broker.pass(1_000);
+  scene.deliver(10);
+  expect(handler).toHaveBeenCalledTimes(101);
+});
+
+test('blocking workers of one connection take turns', async () => {
+  const scene = new Scene();
+  const order: string[] = [];
+  const blocking = (name: string) => (): void => scene.block(order.push(name) && 3_000);
+  await scene.attach((hub) => Promise.all([hub.work('a', blocking('a')), hub.work('b', blocking('b'))]));
+  scene.deliver(4, 1);
+  scene.deliver(2, 2);
+  await scene.broker.pass(2_000);
+  expect(order.join('')).toBe('aababa');
+});
+
+test('a listener gets the copies that are waiting when the connection closes', async () => {
+  const scene = new Scene();
+  const handler = jest.fn(() => scene.block(3_000));
+  const hub = await scene.attach((own) => own.listen('w', handler));
+  scene.deliver(3);
+  await scene.broker.close(hub);
+  expect(handler).toHaveBeenCalledTimes(3);
+});
+
+test('a slow listener does not let its backlog grow without bound', async () => {
+  const scene = new Scene();
+  const handler = jest.fn(() => scene.block(3_000));
+  await scene.attach((hub) => hub.listen('w', handler));
+  const payload = Buffer.alloc(3 * 1024 * 1024);
+  for (let copy = 0; copy < 10; copy++) scene.broker.link.deliver(1, new Uint8Array(0), { payload });
+  expect(handler).toHaveBeenCalledTimes(5);
+});
