@@ -218,20 +218,27 @@ export class Appender {
     if (pending === undefined) return;
     if (message.data.length === 0) return this.settle(token, undecided('the stream has no leader'), 0);
     const { seq = 0, error } = message.json<Answer>();
-    if (error === undefined) return this.settle(token, undefined, seq);
+    if (error === undefined) {
+      // NATS 2.10 reports success with sequence 0 for a repeated id whose first copy is not committed, and may never be.
+      return seq > 0 ? this.settle(token, undefined, seq) : this.resend(token, pending);
+    }
     switch (error.err_code) {
       case API.wrongLastSequence:
         return void this.confirm(token, pending);
       case API.conditionalInFlight:
       case API.sameIdInFlight:
-        this.clock.after(pending.waitMs, () => {
-          if (this.pending.has(token)) this.send(token, pending);
-        });
-        pending.waitMs = Math.min(2 * pending.waitMs, UNDECIDED_MAX_MS);
-        return;
+        return this.resend(token, pending);
       default:
         this.settle(token, natsFault({ api_error: error }, 'appending'), 0);
     }
+  }
+
+  /** Sends an undecided append again after a back-off, unless it is settled by then. */
+  private resend(token: number, pending: Pending): void {
+    this.clock.after(pending.waitMs, () => {
+      if (this.pending.has(token)) this.send(token, pending);
+    });
+    pending.waitMs = Math.min(2 * pending.waitMs, UNDECIDED_MAX_MS);
   }
 
   /**
