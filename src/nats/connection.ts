@@ -1,12 +1,14 @@
-import { readFileSync } from 'node:fs';
-import type { ConnectionOptions, NatsConnection } from 'nats';
+import type { ConnectionOptions, NatsConnection, ServerInfo } from 'nats';
 import { Events } from 'nats';
 import { withoutLogin } from '../std/address.ts';
 import type { Logger } from '../std/logger.ts';
+import { parseNatsUrls } from '../std/nats-url.ts';
 import type { ShownToNats } from './credentials.ts';
-import { NatsCredentials, textOf } from './credentials.ts';
+import { NatsCredentials } from './credentials.ts';
 import { natsFault } from './faults.ts';
 import { keepSteady } from './steady.ts';
+import type { NatsTls } from './tls.ts';
+import { tlsOptions } from './tls.ts';
 
 /** What a connection to NATS is used for. */
 export type NatsRole = 'writing' | 'reading' | 'replaying' | 'bus' | 'documents';
@@ -17,20 +19,16 @@ export interface ConnectionRegister {
 }
 
 /** Where to find NATS, and how to log in. */
-export interface NatsAccess extends ShownToNats {
-  /** Each is `host:port` or `nats://host:port`. The broker connects to any one of them. */
+export interface NatsAccess extends ShownToNats, NatsTls {
+  /**
+   * Each is `host:port` or a URL, see {@link parseNatsUrls}. The broker connects to any one of them. One `tls://`
+   * requires TLS of all servers, including those that are discovered later.
+   */
   readonly servers: readonly string[];
   /** The prefix of all names that belong to this cluster, including its inboxes. */
   readonly prefix: string;
   /** Credentials shared by all connections of a broker. Without them, the fields of this object are read once. */
   readonly credentials?: NatsCredentials | undefined;
-  /** Whether to require TLS. Each of the following requires it, too. */
-  readonly tls?: boolean | undefined;
-  /** Whether the servers expect TLS before they say anything. */
-  readonly tlsFirst?: boolean | undefined;
-  readonly caFile?: string | undefined;
-  readonly certFile?: string | undefined;
-  readonly keyFile?: string | undefined;
   /** Notified of every connection that is made. */
   readonly figures?: ConnectionRegister | undefined;
   readonly logger: Logger;
@@ -48,14 +46,16 @@ export interface ConnectionEvents {
 const PING_MS = 5000;
 const RECONNECT_MS = 200;
 const CONNECT_MS = 5000;
+/** How long {@link probeServers} waits for a server, in milliseconds. */
+const PROBE_MS = 2000;
 /** The address of a server on this machine, whose name needs no DNS. */
-const LOCALHOST = /(^|[/@])localhost(:\d+)?$/i;
+const LOCALHOST = /^localhost(:\d+)?$/i;
 
 /**
  * Connects to NATS. If the connection is lost later, it reconnects for as long as it takes.
  *
  * @throws HubError `unavailable` if no server answers, `unauthenticated` if the login is refused, `invalid` if a file
- * can't be read.
+ * can't be read or a URL is wrong, `precondition` if TLS fails.
  */
 export async function connectNats(access: NatsAccess, name: string, role: NatsRole): Promise<NatsConnection> {
   const where = withoutLogin(access.servers.join(', '));
@@ -69,6 +69,26 @@ export async function connectNats(access: NatsAccess, name: string, role: NatsRo
   } catch (error) {
     throw natsFault(error, `connecting to NATS at ${where}`);
   }
+}
+
+/**
+ * Connects once to each server that is configured or that `nats` advertises, and returns what each says about itself.
+ * Servers that can't be reached are left out.
+ */
+export async function probeServers(access: NatsAccess, nats: NatsConnection): Promise<ServerInfo[]> {
+  const credentials = access.credentials ?? new NatsCredentials(access);
+  const options = { ...connectionOptions(access, 'agenthub (version check)'), timeout: PROBE_MS };
+  const addresses = new Set([...options.servers, ...(nats.info?.connect_urls ?? [])]);
+  addresses.delete(nats.getServer());
+  const infos = await Promise.all(
+    Array.from(addresses, async (address) => {
+      const probe = await credentials.connectOnce({ ...options, servers: address }).catch(() => undefined);
+      const info = probe?.info;
+      await probe?.close();
+      return info;
+    }),
+  );
+  return infos.filter((info) => info !== undefined);
 }
 
 /**
@@ -95,13 +115,13 @@ export async function watchConnection(nats: NatsConnection, events: ConnectionEv
   }
 }
 
-function connectionOptions(access: NatsAccess, name: string): ConnectionOptions {
-  const { servers, prefix } = access;
-  const tls = tlsOptions(access);
+function connectionOptions(access: NatsAccess, name: string): ConnectionOptions & { servers: string[] } {
+  const urls = parseNatsUrls(access.servers);
+  const tls = tlsOptions({ ...access, tls: access.tls === true || urls.tls });
   return {
-    servers: [...servers],
+    servers: [...urls.addresses],
     name,
-    inboxPrefix: inboxOf(prefix),
+    inboxPrefix: inboxOf(access.prefix),
     timeout: CONNECT_MS,
     pingInterval: PING_MS,
     maxPingOut: 2,
@@ -113,27 +133,7 @@ function connectionOptions(access: NatsAccess, name: string): ConnectionOptions 
     reconnectTimeWait: RECONNECT_MS,
     reconnectJitter: RECONNECT_MS,
     // Otherwise the client asks the DNS, and where no server answers, it waits for that for half a minute.
-    ...(servers.every((server) => LOCALHOST.test(server)) && { resolve: false }),
+    ...(urls.addresses.every((address) => LOCALHOST.test(address)) && { resolve: false }),
     ...(tls && { tls }),
   };
-}
-
-/**
- * TLS files are passed by name, so that every new connection reads their current content. They must be readable now,
- * though.
- */
-function tlsOptions({
-  tls,
-  tlsFirst = false,
-  caFile,
-  certFile,
-  keyFile,
-}: NatsAccess): ConnectionOptions['tls'] | undefined {
-  const files = Object.entries({ caFile, certFile, keyFile }).flatMap(([field, path]) => {
-    if (path === undefined) return [];
-    textOf(field, path, readFileSync);
-    return [[field, path] as const];
-  });
-  if (tls !== true && !tlsFirst && files.length === 0) return undefined;
-  return { ...Object.fromEntries(files), handshakeFirst: tlsFirst };
 }

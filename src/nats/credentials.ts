@@ -1,14 +1,17 @@
-import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import type { Authenticator, ConnectionOptions, NatsConnection } from 'nats';
 import { connect, Events, tokenAuthenticator, usernamePasswordAuthenticator } from 'nats';
 import type { Clock, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
+import { parseNatsUrls } from '../std/nats-url.ts';
 import { natsPublicKey, natsSignature } from '../std/nkeys.ts';
+import { decodeCredentials, readCredentials } from './files.ts';
 
 /** How a broker authenticates to NATS: one of these ways. Files are read again when they change. */
 export interface ShownToNats {
+  /** Credentials in these URLs are used for all servers, unless one of the other fields gives some. */
+  readonly servers?: readonly string[];
   /** A user credentials file (JWT and seed), as written by `nsc`. */
   readonly credentialsFile?: string | undefined;
   /** A file with the seed of an nkey. */
@@ -28,7 +31,7 @@ type Dial = Readonly<ConnectionOptions>;
 interface Credential {
   /** Everything they consist of, to detect changes. */
   readonly text: string;
-  /** The user's public key or name. Empty for a token, or without credentials. */
+  /** The user's public key or name. Empty for a token, for credentials from a URL, or without credentials. */
   readonly identity: string;
   readonly show: Authenticator | undefined;
 }
@@ -64,7 +67,7 @@ export class NatsCredentials {
   private complaint = '';
   private closed = false;
 
-  /** @throws HubError `invalid` if a file can't be read, or does not contain what it should. */
+  /** @throws HubError `invalid` if a file can't be read or does not contain what it should, or a URL is wrong. */
   constructor(shown: ShownToNats) {
     this.shown = shown;
     const fields = ['credentialsFile', 'nkeyFile', 'tokenFile', 'userFile', 'passwordFile'] as const;
@@ -74,7 +77,7 @@ export class NatsCredentials {
     });
     this.latest = credentialOf(
       shown,
-      this.files.map(([field, path]) => [field, textOf(field, path, readFileSync)] as const),
+      this.files.map(([field, path]) => [field, readCredentials(field, path)] as const),
     );
     this.proven = this.latest;
   }
@@ -129,13 +132,21 @@ export class NatsCredentials {
     return nats;
   }
 
+  /** Opens a connection that is neither restored nor renewed, and that {@link identity} ignores. */
+  connectOnce(dial: Dial): Promise<NatsConnection> {
+    return connectOnce(dial, this.proven);
+  }
+
   private async look(logger: Logger): Promise<void> {
     try {
-      const texts = await Promise.all(
-        this.files.map(async ([field, path]) => [field, await readFile(path, 'utf8')] as const),
+      const contents = await Promise.all(
+        this.files.map(async ([field, path]) => ({ field, path, bytes: await readFile(path) })),
       ).catch(() => undefined);
       // The files are being replaced, or have been removed: keep the last credentials.
-      if (texts === undefined) return;
+      if (contents === undefined) return;
+      const texts = contents.map(
+        ({ field, path, bytes }) => [field, decodeCredentials(field, path, bytes)] as const,
+      );
       const found = credentialOf(this.shown, texts);
       if (found.text !== this.latest.text) {
         this.latest = found;
@@ -156,18 +167,17 @@ export class NatsCredentials {
   }
 
   private async take(found: Credential, dial: Dial, logger: Logger): Promise<void> {
-    const probe = await connect({
-      ...dial,
-      name: `${dial.name ?? ''}, new credentials`,
-      reconnect: false,
-      ...(found.show && { authenticator: found.show }),
-    });
+    const probe = await connectOnce({ ...dial, name: `${dial.name ?? ''}, new credentials` }, found);
     await probe.close();
     if (this.closed) return;
     this.proven = found;
     for (const { nats } of [...this.connections]) await renew(nats, this.clock);
     logger.info({ user: found.identity }, 'the connections to NATS have new credentials');
   }
+}
+
+function connectOnce(dial: Dial, { show }: Credential): Promise<NatsConnection> {
+  return connect({ ...dial, reconnect: false, ...(show && { authenticator: show }) });
 }
 
 /** Reconnects, after flushing what has been published. */
@@ -207,9 +217,22 @@ function credentialOf(shown: ShownToNats, texts: Texts): Credential {
   const token = said.get('tokenFile')?.trim() ?? shown.token;
   if (token !== undefined) return { text, identity: '', show: tokenAuthenticator(token) };
   const user = said.get('userFile')?.trim() ?? shown.user;
-  if (user === undefined) return { text, identity: '', show: undefined };
-  const password = said.get('passwordFile')?.replace(/\r?\n$/, '') ?? shown.password ?? '';
+  if (user === undefined) return { text, identity: '', show: urlAuthenticator(shown.servers ?? []) };
+  const password = said.get('passwordFile') ?? shown.password ?? '';
   return { text, identity: user, show: usernamePasswordAuthenticator(user, password) };
+}
+
+function urlAuthenticator(servers: readonly string[]): Authenticator | undefined {
+  const [login, ...others] = parseNatsUrls(servers).logins;
+  if (others.length > 0) {
+    const message =
+      'nats.servers: the URLs have different credentials; a broker uses the same for all servers';
+    throw new HubError('invalid', message, { field: 'nats.servers' });
+  }
+  if (login === undefined) return undefined;
+  return 'token' in login
+    ? tokenAuthenticator(login.token)
+    : usernamePasswordAuthenticator(login.user, login.password);
 }
 
 /** Finds a user's seed in a text that may have other lines around it, and makes an authenticator for it. */
@@ -234,19 +257,4 @@ function keyOf(
 function wrong(field: string, what: string): HubError {
   const message = `nats.${field}: there is no ${what} in that file; name one that has it`;
   return new HubError('invalid', message, { field: `nats.${field}` });
-}
-
-/** @throws HubError `invalid` if the file can't be read. */
-export function textOf(
-  field: string,
-  path: string,
-  read: (path: string, encoding: 'utf8') => string,
-): string {
-  try {
-    return read(path, 'utf8');
-  } catch (cause) {
-    const { code } = cause as NodeJS.ErrnoException;
-    const message = `nats.${field}: ${path} can't be read (${code}); name a file that can`;
-    throw new HubError('invalid', message, { field: `nats.${field}`, cause });
-  }
 }

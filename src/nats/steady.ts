@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { NatsConnection } from 'nats';
-import { DebugEvents, ErrorCode } from 'nats';
+import { DebugEvents, ErrorCode, Events } from 'nats';
 import type { Logger } from '../std/logger.ts';
 import { systemClock } from '../std/system.ts';
 
@@ -35,6 +35,7 @@ interface Internals {
  *   connection that was made meanwhile, which is then replaced, but stays open, and ends the next one in its turn.
  * - While it connects for the first time, each server that refuses it names the others, which it then tries, again and
  *   again, and nobody hears of the refusal. So it learns of other servers only now (`ignoreClusterUpdates`).
+ * - A server that is advertised later, by its IP, would not be verified against the host name like the earlier ones.
  * - What a server complains about, such as too many subscriptions, is told to nobody.
  * - The time of the last attempt is compared with the wall clock. After that was set back, the client would not connect
  *   until it has caught up.
@@ -67,6 +68,7 @@ export async function keepSteady(nats: NatsConnection, logger: Logger): Promise<
       told.add(error);
       logger.warn({ error }, 'NATS complains about a connection of this broker');
     }
+    if (type === Events.Update) servers.updateTLSName();
     if (type === DebugEvents.StaleConnection) protocol.transport.socket?.destroy();
     if (type !== DebugEvents.Reconnecting || attempt === protocol.transport) continue;
     attempt.done = true;

@@ -15,10 +15,12 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-const BINARY = `${import.meta.dirname}/../../.tools/bin/nats-server`;
+const TOOLS = `${import.meta.dirname}/../../.tools/bin`;
 
 /** How a server differs from the default. */
 export interface NatsServerOptions {
+  /** Default: `nats-server`, the current version. Only `make e2e` builds the other one. */
+  readonly binary?: 'nats-server' | 'nats-server-2.10';
   /** Default: true. */
   readonly jetstream?: boolean;
   /** Default: `1s`. */
@@ -36,6 +38,8 @@ export interface NatsServerOptions {
 /** A nats-server on loopback, with its own store. */
 export class NatsServer {
   readonly url: string;
+  /** The executable that the next {@link start} runs. */
+  binary: NonNullable<NatsServerOptions['binary']>;
   private readonly dir: string;
   private readonly head: string;
   private child: ChildProcess | undefined;
@@ -68,6 +72,7 @@ export class NatsServer {
 
   private constructor(port: number, options: NatsServerOptions) {
     const {
+      binary = 'nats-server',
       jetstream = true,
       sync = '1s',
       maxPayload = 8 * 2 ** 20,
@@ -75,8 +80,9 @@ export class NatsServer {
       folder = tmpdir(),
       more = '',
     } = options;
-    if (!existsSync(BINARY))
-      throw new Error('there is no nats-server to test with; build it: make nats-server');
+    if (!existsSync(join(TOOLS, binary)))
+      throw new Error(`there is no ${binary} to test with; build it: make .tools/bin/${binary}`);
+    this.binary = binary;
     this.url = `127.0.0.1:${port}`;
     this.dir = mkdtempSync(join(folder, 'agenthub-nats-'));
     const store = `jetstream { store_dir: "${this.dir}/store", max_file_store: ${maxStore}, sync_interval: ${sync} }`;
@@ -120,7 +126,7 @@ export class NatsServer {
   /** Starts the server, again if necessary, with what is in its store. On another `port`, clients don't find it. */
   async start(port?: number): Promise<void> {
     const child = spawn(
-      BINARY,
+      join(TOOLS, this.binary),
       ['-c', join(this.dir, 'nats.conf'), ...(port === undefined ? [] : ['-p', `${port}`])],
       { stdio: ['ignore', 'ignore', 'pipe'] },
     );
@@ -136,12 +142,21 @@ export class NatsServer {
   }
 
   /** Kills the server, as in a crash. What the operating system has of its store is kept. */
-  async kill(): Promise<void> {
+  kill(): Promise<void> {
+    return this.end('SIGKILL');
+  }
+
+  /** Shuts the server down. It tells the other servers, so they know at once that its streams are offline. */
+  stop(): Promise<void> {
+    return this.end('SIGINT');
+  }
+
+  private async end(signal: NodeJS.Signals): Promise<void> {
     const { child } = this;
     this.child = undefined;
     if (child === undefined) return;
     const ended = once(child, 'exit');
-    child.kill('SIGKILL');
+    child.kill(signal);
     await ended;
   }
 
