@@ -1,3 +1,4 @@
+import type { ServerInfo } from 'nats';
 import type { ErrorCode } from '../std/errors.ts';
 import { HubError } from '../std/errors.ts';
 
@@ -26,8 +27,26 @@ const FULL = new Set([10077, 10047, 10028, 10023, 10002, 10122]);
 const NO_JETSTREAM = new Set([10039, 10076]);
 const NO_REPLICAS = new Set([10074, 10005]);
 const TAKEN = new Set([10065, 10058]);
-/** The servers have no leader, don't know it yet, or have too many requests waiting. */
-const PASSING = new Set([10004, 10007, 10008, 10009, 10163, 10167]);
+/**
+ * Errors that end without anybody's help. 10194 and 10195 ("offline: <reason>") are not among them: the server can't
+ * read what a newer version has written.
+ */
+const PASSING = new Set([
+  10004, // incomplete results
+  10006, // clustering has not started yet, or has stopped
+  10007, // not assigned to this server
+  10008, // temporarily unavailable: no leader
+  10009, // this server is not the leader
+  10118, // the stream is offline: its servers are down
+  10119, // the consumer is offline
+  10124, // the stream is being moved
+  API.sameIdInFlight,
+  10163, // the last sequence of the subject is not known yet
+  API.conditionalInFlight,
+  10167, // too many requests
+  10202, // the members of the cluster are being changed
+  10226, // the stream is being reconfigured
+]);
 
 /** What an account does not allow, and what to do about it. */
 const ACCOUNT_LIMITS = new Map([
@@ -46,6 +65,17 @@ interface Fault {
 /** The `err_code` with which JetStream refused a request, or 0. */
 export function apiCode(error: unknown): number {
   return Number((error as Fault | undefined)?.api_error?.err_code ?? 0);
+}
+
+/**
+ * Like {@link natsFault}, for opening streams on that server. If nobody answers for JetStream although the server has
+ * it or is part of a cluster, JetStream is starting or stopping, and the error is `unavailable`.
+ */
+export function openingFault(error: unknown, doing: string, server: ServerInfo | undefined): HubError {
+  const fault = natsFault(error, doing);
+  const isUnanswered = (fault.cause as Fault | undefined)?.code === '503' && apiCode(fault.cause) === 0;
+  if (!isUnanswered || (server?.jetstream !== true && server?.cluster === undefined)) return fault;
+  return new HubError('unavailable', fault.message, { retryAfterMs: 500, cause: fault.cause });
 }
 
 /** Converts an error of the nats package to one that says what to do about it. `doing` says what was being tried. */
@@ -97,6 +127,18 @@ export function natsFault(error: unknown, doing: string): HubError {
       'unauthenticated',
       `NATS does not let the broker in (${said}); see nats.credentialsFile, nkeyFile, token, user and password`,
       'nats.credentialsFile',
+    );
+  }
+  // The client itself refuses features that the server's version lacks.
+  if (number === 0 && /requires server \d/.test(said)) {
+    return fault('precondition', `this NATS is too old (${said}); upgrade it`, 'nats.servers');
+  }
+  if (code === 'SERVER_OPT_NA' && said === 'tls') {
+    return fault(
+      'precondition',
+      'the server does not offer TLS, which tls:// in nats.servers, nats.tls or a certificate file requires; ' +
+        'enable TLS on all servers',
+      'nats.tls',
     );
   }
   if (number === 0 && /certificate|TLS|SSL/.test(said)) {
