@@ -52,7 +52,7 @@ export async function meet(
   const access = { ...nats, ...connecting, prefix: nats.streamPrefix, name: `agenthub ${id}`, clock, logger };
   const bus = await NatsBus.open(access);
   try {
-    const store = await NatsStore.open(access);
+    const store = await NatsStore.open({ ...access, pool });
     const parts = { bus, clock, random, logger, self: id };
     const cluster = new Membership({
       ...parts,

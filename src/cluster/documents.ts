@@ -19,7 +19,8 @@ import type { Member } from './cluster.ts';
 import type { Store, Stored } from './store.ts';
 
 const ASSIGNMENT = 'assignment';
-const POOLS = 'pools';
+/** The key of the list of pools. */
+export const POOLS = 'pools';
 const PLACEMENT = 'placement';
 const MEMBER = 'member.';
 const LEVEL = 'level';

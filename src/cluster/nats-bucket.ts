@@ -1,5 +1,6 @@
 import type { JetStreamManager, StreamConfig, StreamInfo } from 'nats';
 import { API, apiCode, natsFault } from '../nats/faults.ts';
+import type { ReplicationCheck } from '../nats/versions.ts';
 import { HubError } from '../std/errors.ts';
 
 /** Configuration of a cluster's bucket. */
@@ -36,11 +37,19 @@ export function bucketSubjects(prefix: string): string {
  *
  * @param now Unix milliseconds. Revisions of a new bucket begin at the current time in seconds, and so above those of
  *   a deleted one: epochs are made of revisions, and must never decrease.
+ * @param checkReplication is asked before the bucket is created or gets more replicas
  * @throws HubError `precondition` if the bucket belongs to something else, and the errors of {@link natsFault}.
  */
-export async function openBucket(jsm: JetStreamManager, plan: BucketPlan, now: number): Promise<void> {
+export async function openBucket(
+  jsm: JetStreamManager,
+  plan: BucketPlan,
+  now: number,
+  checkReplication?: ReplicationCheck,
+): Promise<void> {
   const name = bucketStream(plan.prefix);
-  const { config } = (await find(jsm, name)) ?? (await make(jsm, plan, now));
+  const found = await find(jsm, name);
+  if (found === undefined) await checkReplication?.(plan.replicas, `creating the stream ${name}`);
+  const { config } = found ?? (await make(jsm, plan, now));
   if (config.metadata?.[FORMAT] !== '1') {
     throw new HubError(
       'precondition',
@@ -50,6 +59,7 @@ export async function openBucket(jsm: JetStreamManager, plan: BucketPlan, now: n
     );
   }
   if (config.num_replicas >= plan.replicas) return;
+  await checkReplication?.(plan.replicas, `raising the replicas of the stream ${name}`);
   try {
     await jsm.streams.update(name, { ...config, num_replicas: plan.replicas });
   } catch (error) {

@@ -1,14 +1,19 @@
 import type { JetStreamManager, MsgHdrs, NatsConnection, StoredMsg } from 'nats';
 import { createInbox, headers } from 'nats';
+import { DEFAULT_POOL } from '../core/pools.ts';
 import type { NatsAccess } from '../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../nats/connection.ts';
-import { API, apiCode, natsFault } from '../nats/faults.ts';
+import { API, apiCode, natsFault, openingFault } from '../nats/faults.ts';
 import { pushConsumer } from '../nats/push-consumer.ts';
+import type { ReplicationCheck } from '../nats/versions.ts';
+import { ServerVersions } from '../nats/versions.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { sleep } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
+import { readPools } from '../wire/cluster-documents.ts';
 import type { Heard } from './bus.ts';
+import { POOLS } from './documents.ts';
 import type { BucketPlan } from './nats-bucket.ts';
 import { bucketStream, bucketSubjects, openBucket } from './nats-bucket.ts';
 import { NatsWatch } from './nats-watch.ts';
@@ -20,6 +25,8 @@ export interface NatsStoreOptions extends BucketPlan, NatsAccess {
   readonly logger: Logger;
   /** Name of the connection in NATS. */
   readonly name: string;
+  /** The pool that this broker is about to join. Default: the default pool. */
+  readonly pool?: string;
 }
 
 /** Timeout of requests, in milliseconds. */
@@ -49,14 +56,16 @@ export class NatsStore implements Store {
   /**
    * Connects, and opens or creates the bucket.
    *
-   * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few servers,
-   *   or a bucket of something else), `exhausted`; each says what to do.
+   * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few or too old
+   *   servers, or a bucket of something else), `exhausted`; each says what to do.
    */
   static async open(options: NatsStoreOptions): Promise<NatsStore> {
     const nats = await connectNats(options, `${options.name} (cluster)`, 'documents');
     try {
       const jsm = await nats.jetstreamManager({ checkAPI: false, timeout: OPEN_MS });
-      await openBucket(jsm, options, options.clock.now());
+      const { checkReplication } = new ServerVersions(options, nats);
+      await openBucket(jsm, options, options.clock.now(), checkReplication);
+      await checkNewPool(jsm, options, checkReplication);
       await probeWatch(jsm, options.prefix);
       return new NatsStore(
         options,
@@ -64,8 +73,9 @@ export class NatsStore implements Store {
         await nats.jetstreamManager({ checkAPI: false, timeout: ANSWER_MS }),
       );
     } catch (error) {
+      const fault = openingFault(error, 'opening the documents of the cluster', nats.info);
       await nats.close();
-      throw natsFault(error, 'opening the documents of the cluster');
+      throw fault;
     }
   }
 
@@ -91,7 +101,7 @@ export class NatsStore implements Store {
   }
 
   get(key: string, done: Parameters<Store['get']>[1]): void {
-    this.last(key).then(
+    lastMessage(this.jsm, this.options.prefix, key).then(
       (last) => done(undefined, last && !last.removed ? last : undefined),
       (error: unknown) => done(fault(error, `reading ${key}`), undefined),
     );
@@ -126,6 +136,7 @@ export class NatsStore implements Store {
       inboxes: inboxOf(this.options.prefix),
       changed,
       ready,
+      // No check of versions: a running cluster must get its deleted bucket back.
       remake: () => openBucket(jsm, this.options, clock.now()),
       stopped: () => this.watches.delete(watch),
     });
@@ -143,22 +154,10 @@ export class NatsStore implements Store {
   private async write(key: string, value: string, revision: number): Promise<number> {
     if (revision > 0) return this.publish(key, value, revision);
     // A removed key still has a last message, the one that removed it.
-    const last = await this.last(key);
+    const last = await lastMessage(this.jsm, this.options.prefix, key);
     if (last && !last.removed)
       throw new HubError('conflict', `${key} exists, with revision ${last.revision}`);
     return this.publish(key, value, last?.revision ?? 0);
-  }
-
-  /** The last message of a key, from the leader. */
-  private async last(key: string): Promise<(Stored & { readonly removed: boolean }) | undefined> {
-    let message: StoredMsg;
-    try {
-      message = await this.jsm.streams.getMessage(this.stream, { last_by_subj: this.subjects + key });
-    } catch (error) {
-      if (apiCode(error) === API.noMessage) return undefined;
-      throw error;
-    }
-    return { value: message.string(), revision: message.seq, removed: message.header.has(OPERATION) };
   }
 
   private async publish(key: string, value: string, revision: number, head?: MsgHdrs): Promise<number> {
@@ -169,8 +168,14 @@ export class NatsStore implements Store {
         headers: head,
         timeout: ANSWER_MS,
       });
-      const { seq, error } = answer.json<{ seq?: number; error?: { err_code?: number } }>();
-      if (error === undefined) return seq!;
+      const { seq = 0, error } = answer.json<{ seq?: number; error?: { err_code?: number } }>();
+      if (error === undefined) {
+        if (seq > 0) return seq;
+        // No resend: if this write is committed meanwhile, its copy would be reported as a conflict.
+        throw new HubError('unavailable', `NATS has not committed the write of ${key} yet; read it again`, {
+          retryAfterMs: 500,
+        });
+      }
       if (error.err_code !== API.conditionalInFlight || tries === UNDECIDED_TRIES) {
         throw Object.assign(new Error('refused'), { api_error: error });
       }
@@ -185,6 +190,45 @@ export class NatsStore implements Store {
       this.look();
     });
   }
+}
+
+/** The first broker of a pool registers it for good, and then all brokers create its streams. So check before that. */
+async function checkNewPool(
+  jsm: JetStreamManager,
+  { prefix, replicas, pool = DEFAULT_POOL }: NatsStoreOptions,
+  checkReplication: ReplicationCheck,
+): Promise<void> {
+  if (pool === DEFAULT_POOL || replicas === 1) return;
+  const pools = await lastMessage(jsm, prefix, POOLS);
+  if (pools && listsPool(pools.value, pool)) return;
+  await checkReplication(replicas, `creating the streams of the pool ${pool}`);
+}
+
+function listsPool(document: string, pool: string): boolean {
+  try {
+    return readPools(document).some(({ name }) => name === pool);
+  } catch {
+    // A removed or unreadable list must not stop the broker here: `Documents` deals with it.
+    return false;
+  }
+}
+
+/** The last message of a key, from the leader. */
+async function lastMessage(
+  jsm: JetStreamManager,
+  prefix: string,
+  key: string,
+): Promise<(Stored & { readonly removed: boolean }) | undefined> {
+  let message: StoredMsg;
+  try {
+    message = await jsm.streams.getMessage(bucketStream(prefix), {
+      last_by_subj: bucketSubjects(prefix) + key,
+    });
+  } catch (error) {
+    if (apiCode(error) === API.noMessage) return undefined;
+    throw error;
+  }
+  return { value: message.string(), revision: message.seq, removed: message.header.has(OPERATION) };
 }
 
 /** Checks that this user may watch the bucket, because a watch would retry forever. @throws HubError `permission` */

@@ -5,6 +5,7 @@ import type { Clock } from '../std/clock.ts';
 import { sleep } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import { API, apiCode, natsFault } from '../nats/faults.ts';
+import type { ReplicationCheck } from '../nats/versions.ts';
 
 /** What the streams of a log should look like. */
 export interface StreamsPlan {
@@ -63,11 +64,16 @@ export function ownerSubject(prefix: string, shard: number): string {
  * Finds or creates one stream per shard. Existing streams are upgraded if the plan asks for stronger settings, but
  * never downgraded. The first stream is created last, so if it exists, all others must exist, too.
  *
+ * @param checkReplication is asked before anything is changed, if streams are missing or have too few replicas
  * @throws HubError `precondition` if the streams were created with other shards or by another version, are stronger
  * than planned, or are incomplete; the message says what to do. Also throws whatever NATS refuses, see {@link
  * natsFault}.
  */
-export async function openStreams(jsm: JetStreamManager, plan: StreamsPlan): Promise<StreamInfo[]> {
+export async function openStreams(
+  jsm: JetStreamManager,
+  plan: StreamsPlan,
+  checkReplication?: ReplicationCheck,
+): Promise<StreamInfo[]> {
   const first = plan.pool?.first ?? 0;
   const found = await inTurns(plan.shards, (index) => find(jsm, plan, first + index));
   const existing = found.filter((info) => info !== undefined);
@@ -83,6 +89,10 @@ export async function openStreams(jsm: JetStreamManager, plan: StreamsPlan): Pro
       `the stream ${streamName(plan.prefix, first + missing)} is missing; restore it from a backup, or choose another ` +
         'nats.streamPrefix to begin anew',
     );
+  }
+  if (missing >= 0 || existing.some(({ config }) => config.num_replicas < plan.replicas)) {
+    const action = missing >= 0 ? 'creating the streams' : 'raising the replicas';
+    await checkReplication?.(plan.replicas, `${action} of the log ${plan.prefix}`);
   }
   if (existing.length === 0 && !plan.pool) generation = await claim(jsm, plan);
   // The first one is changed last, too. If only others have more copies, there was no room for all to have them.

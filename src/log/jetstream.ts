@@ -9,7 +9,8 @@ import { closed, MAX_RECORD_BYTES, refusal } from './admission.ts';
 import { type Appended, Appender } from './jetstream-appender.ts';
 import type { NatsAccess, NatsRole } from '../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../nats/connection.ts';
-import { API, apiCode, natsFault } from '../nats/faults.ts';
+import { API, apiCode, natsFault, openingFault } from '../nats/faults.ts';
+import { ServerVersions } from '../nats/versions.ts';
 import type { Given, Link } from './jetstream-reader.ts';
 import { isStored, StreamReader, WINDOW_BYTES } from './jetstream-reader.ts';
 import { AccountStore } from './jetstream-account.ts';
@@ -113,8 +114,8 @@ export class JetStreamLog implements Log {
   /**
    * Connects to NATS, finds or creates the streams, and checks what can be checked.
    *
-   * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few servers, or
-   * streams of another kind), `exhausted` (no room for the streams). The message says what to do.
+   * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few or too old
+   * servers, or streams of another kind), `exhausted` (no room for the streams). The message says what to do.
    */
   static async open(options: JetStreamLogOptions): Promise<JetStreamLog> {
     const links: Link[] = [];
@@ -122,7 +123,9 @@ export class JetStreamLog implements Log {
       const writing = await link(options, options.name, 'writing');
       links.push(writing);
       checkServer(writing.nats);
-      const streams = await patiently(() => openStreams(writing.jsm, options));
+      const versions = new ServerVersions(options, writing.nats);
+      await versions.warnIfOutdated(options.replicas);
+      const streams = await patiently(() => openStreams(writing.jsm, options, versions.checkReplication));
       const following = await link(options, `${options.name} (reading)`, 'reading');
       links.push(following);
       const replaying = await link(options, `${options.name} (replaying)`, 'replaying');
@@ -132,8 +135,9 @@ export class JetStreamLog implements Log {
       await log.prepare();
       return log;
     } catch (error) {
+      const fault = openingFault(error, 'opening the log', links[0]?.nats.info);
       await Promise.all(links.map(({ nats }) => nats.close()));
-      throw natsFault(error, 'opening the log');
+      throw fault;
     }
   }
 
@@ -177,6 +181,7 @@ export class JetStreamLog implements Log {
 
   private async open(pool: Pool): Promise<void> {
     const { writing, options, generation } = this;
+    // No check of versions: it was made before the pool was registered, and every broker needs the streams from then on.
     const infos = await openStreams(writing.jsm, { ...options, generation, pool, shards: pool.shards });
     const streams = infos.map((info, index) => new Stream(options.prefix, pool.first + index, info));
     await Promise.all(streams.map((stream) => this.findOwner(stream)));
