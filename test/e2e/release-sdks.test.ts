@@ -1,0 +1,76 @@
+import { join } from 'node:path';
+import { describe, expect, test } from '@jest/globals';
+import { Sandbox } from '../release/sandbox.ts';
+import { removed } from '../release/surface.ts';
+import type { Version } from '../release/versions.ts';
+import { CURRENT, mixedVersions, RELEASES } from '../release/versions.ts';
+
+/** What the programs in test/release/python and test/release/go print. */
+const OUTPUT = `plain in attempt 1
+busy in attempt 1
+flaky in attempt 2
+failed: invalid input
+once in attempt 1
+once in attempt 1
+executions: 1
+a in attempt 1
+b in attempt 1
+cancelled
+aborted
+`;
+
+describe.each(RELEASES)('the Python SDK of $name', (release) => {
+  const python = (version: Version): string => version.path('.tools/python/bin/python');
+
+  test('every export, member and parameter still exists', async () => {
+    await using sandbox = new Sandbox();
+    const exports = async (version: Version): Promise<string[]> =>
+      (await sandbox.run(python(version), CURRENT.path('test/release/python/exports.py'))).split('\n');
+    const released = await exports(release);
+    expect(released).toContain('Hub.work takes concurrency by keyword');
+    expect(removed(released, await exports(CURRENT))).toEqual([]);
+  });
+
+  test.each(mixedVersions(release))(
+    'a program works with the SDK of $sdk.name and the broker of $broker.name',
+    async ({ sdk, broker }) => {
+      await using sandbox = new Sandbox();
+      const { grpc } = await sandbox.serve(broker.cli);
+      expect(await sandbox.run(python(sdk), CURRENT.path('test/release/python/main_job.py'), grpc)).toBe(
+        OUTPUT,
+      );
+    },
+  );
+});
+
+describe.each(RELEASES)('the Go SDK of $name', (release) => {
+  test('apidiff finds no incompatible change', async () => {
+    await using sandbox = new Sandbox();
+    const apidiff = CURRENT.path('.tools/bin/apidiff');
+    const exportData = async (version: Version): Promise<string> => {
+      const file = join(sandbox.dir, version.name);
+      await sandbox.runIn(version.path('packages/go'), apidiff, '-m', '-w', file, 'agenthub');
+      return file;
+    };
+    const files = [await exportData(release), await exportData(CURRENT)];
+    expect(await sandbox.run(apidiff, '-m', '-incompatible', ...files)).toBe('');
+  });
+
+  test.each(mixedVersions(release))(
+    'a program works with the SDK of $sdk.name and the broker of $broker.name',
+    async ({ sdk, broker }) => {
+      await using sandbox = new Sandbox();
+      const program = join(sandbox.dir, 'program');
+      await sandbox.runIn(
+        sdk.path('packages/go'),
+        'go',
+        'build',
+        '-o',
+        program,
+        CURRENT.path('test/release/go/main.go'),
+      );
+      const { grpc } = await sandbox.serve(broker.cli);
+      expect(await sandbox.run(program, grpc)).toBe(OUTPUT);
+    },
+  );
+});

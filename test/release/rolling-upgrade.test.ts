@@ -1,0 +1,10 @@
+import { test } from '@jest/globals';
+import { expectRollingUpgrade } from './rolling-upgrade.ts';
+import { TIMEOUT_MS } from './sandbox.ts';
+import { RELEASES } from './versions.ts';
+
+test.each(RELEASES)(
+  'a cluster of $name upgrades one broker at a time under load without losing a task',
+  (release) => expectRollingUpgrade(release, { brokers: 2, replicas: 1, signal: 'SIGTERM', tasksPerStep: 5 }),
+  TIMEOUT_MS,
+);

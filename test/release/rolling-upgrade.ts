@@ -1,0 +1,104 @@
+import { expect } from '@jest/globals';
+import type { Hub } from '../../src/client/index.ts';
+import { Admin } from '../../src/client/index.ts';
+import { until } from '../support/inbox.ts';
+import { freePort } from '../support/nats-server.ts';
+import { unwhole } from '../support/whole.ts';
+import { Sandbox } from './sandbox.ts';
+import type { Version } from './versions.ts';
+import { CURRENT } from './versions.ts';
+
+/** The cluster that is upgraded. */
+export interface UpgradeCase {
+  readonly brokers: number;
+  /** The number of NATS servers, each with a replica of every stream. */
+  readonly replicas: 1 | 3;
+  /** The signal that ends each broker of the release. */
+  readonly signal: 'SIGTERM' | 'SIGKILL';
+  /** The number of tasks that must complete in every mailbox with each mix of versions. */
+  readonly tasksPerStep: number;
+}
+
+/** Enough mailboxes that every broker owns some. */
+const MAILBOXES = Array.from({ length: 12 }, (_, index) => `mailbox-${index}`);
+
+/** Replaces the brokers of a release with this checkout's, one at a time under load, and checks that no task is lost. */
+export async function expectRollingUpgrade(release: Version, upgrade: UpgradeCase): Promise<void> {
+  await using sandbox = new Sandbox();
+  const nats = await sandbox.nats(upgrade.replicas);
+  const ports = await Promise.all(Array.from({ length: upgrade.brokers }, freePort));
+  const serve = (version: Version, port: number) =>
+    sandbox.serve(
+      version.cli,
+      ...['--data-log', 'jetstream', '--nats-servers', nats],
+      ...['--nats-replicas', `${upgrade.replicas}`, '--shards', `${2 * upgrade.brokers}`],
+      ...['--service-name', `broker-${port}`, '--grpc-port', `${port}`],
+    );
+  const released = await Promise.all(ports.map((port) => serve(release, port)));
+
+  // Requester and worker each stay with one broker, so that tasks and results cross the links between versions.
+  await using requester = await release.connect(released[0]!.grpc, 'requester');
+  await using worker = await release.connect(released.at(-1)!.grpc, 'worker');
+  const backlog = MAILBOXES.map((mailbox) => ({ to: `${mailbox}-backlog`, payload: mailbox }));
+  const backlogResults = Promise.all(backlog.map((task) => requester.request(task)));
+  backlogResults.catch(() => {}); // Awaited below, unless the test fails first.
+  const load = await startLoad(requester, worker);
+  const runStep = async (): Promise<void> => {
+    await until(async () => (await owners(requester)).size === upgrade.brokers);
+    await load.complete(upgrade.tasksPerStep);
+  };
+
+  await runStep();
+  for (const [index, broker] of released.entries()) {
+    expect(await broker.stop(upgrade.signal)).toBe(upgrade.signal === 'SIGTERM' ? 0 : null);
+    await serve(CURRENT, ports[index]!);
+    await runStep();
+  }
+
+  await load.stop();
+  for (const { to } of backlog) await worker.work(to, (task) => task.text());
+  expect((await backlogResults).map((result) => result.text())).toEqual(MAILBOXES);
+  await until(async () => (await unwhole(requester)).length === 0);
+}
+
+/** The brokers that own a shard. Empty while the cluster can't be asked. */
+async function owners(hub: Hub): Promise<Set<string>> {
+  const { shards } = await hub.call(Admin.method.listShards, {}).catch(() => ({ shards: [] }));
+  return new Set(shards.map(({ owner }) => owner).filter((owner) => owner !== ''));
+}
+
+interface Load {
+  /** Resolves when every mailbox has completed that many more tasks. Rejects if a task fails or has a wrong result. */
+  complete(count: number): Promise<void>;
+  /** Resolves when every task has its result. */
+  stop(): Promise<void>;
+}
+
+/** Keeps one request in flight for each mailbox, so a lost task or result stops its mailbox for good. */
+async function startLoad(requester: Hub, worker: Hub): Promise<Load> {
+  for (const mailbox of MAILBOXES) await worker.work(mailbox, (task) => task.text());
+  const completed = MAILBOXES.map(() => 0);
+  let stopped = false;
+  const running = Promise.all(
+    MAILBOXES.map(async (to, index) => {
+      while (!stopped) {
+        const payload = `task ${completed[index]} of ${to}`;
+        expect((await requester.request({ to, payload })).text()).toBe(payload);
+        completed[index]!++;
+      }
+    }),
+  );
+  let failed = false;
+  running.catch(() => (failed = true));
+  return {
+    async complete(count) {
+      const targets = completed.map((done) => done + count);
+      await until(() => failed || completed.every((done, index) => done >= targets[index]!));
+      if (failed) await running;
+    },
+    async stop() {
+      stopped = true;
+      await running;
+    },
+  };
+}

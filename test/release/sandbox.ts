@@ -1,0 +1,104 @@
+import type { ChildProcess } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { promisify } from 'node:util';
+import { afterAll } from '@jest/globals';
+import { NatsServer } from '../support/nats-server.ts';
+import { COMPILED } from '../support/serve.ts';
+
+/** The time limit for a test that starts several processes, in milliseconds. It only ends a test that hangs. */
+export const TIMEOUT_MS = 300_000;
+
+/** The environment of all processes: `node` is the Node of the tests, and no variable configures AgentHub. */
+const ENV = {
+  ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('AGENTHUB_'))),
+  PATH: `${dirname(process.execPath)}:${process.env['PATH']}`,
+  NODE_COMPILE_CACHE: COMPILED,
+};
+
+/** A running `agenthub serve`. */
+export interface BrokerProcess {
+  /** The addresses of its ports, as `host:port`. */
+  readonly grpc: string;
+  readonly http: string;
+  /** Sends the signal, and resolves with the exit code. */
+  stop(signal: NodeJS.Signals): Promise<number | null>;
+}
+
+/** Sandboxes that are not disposed yet. A test that times out never disposes of its own. */
+const open = new Set<Sandbox>();
+afterAll(() => Promise.all([...open].map((sandbox) => sandbox[Symbol.asyncDispose]())));
+
+/** A temporary folder outside the checkout, with processes that run in it. Disposal removes both. */
+export class Sandbox implements AsyncDisposable {
+  readonly dir = mkdtempSync(join(tmpdir(), 'agenthub-sandbox-'));
+  private readonly children: { child: ChildProcess; closed: Promise<unknown> }[] = [];
+  private readonly natsServers: NatsServer[] = [];
+
+  constructor() {
+    open.add(this);
+  }
+
+  /** Runs a program to its end, and resolves with its standard output. Rejects with all its output if it fails. */
+  run(file: string, ...args: string[]): Promise<string> {
+    return this.runIn(this.dir, file, ...args);
+  }
+
+  /** Like {@link run}, with another working directory. */
+  async runIn(cwd: string, file: string, ...args: string[]): Promise<string> {
+    const running = promisify(execFile)(file, args, { cwd, env: ENV, maxBuffer: Infinity });
+    this.track(running.child);
+    const { stdout } = await running.catch((error: Error & { stdout: string }) => {
+      throw new Error(`${error.message}${error.stdout}`);
+    });
+    return stdout;
+  }
+
+  /** Starts a program that runs until disposal. */
+  start(file: string, ...args: string[]): void {
+    this.track(spawn(file, args, { cwd: this.dir, env: ENV, stdio: 'ignore' }));
+  }
+
+  /** Starts a broker with the command line `cli`, by default on free ports, and waits until it is ready. */
+  async serve(cli: string, ...flags: string[]): Promise<BrokerProcess> {
+    const args = ['serve', '-o', 'json', '--grpc-port', '0', '--http-port', '0', ...flags];
+    const child = spawn('node', [cli, ...args], { cwd: this.dir, env: ENV });
+    const closed = this.track(child);
+    let stderr = '';
+    child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()));
+    const [line] = (await Promise.race([once(createInterface(child.stdout), 'line'), closed])) as unknown[];
+    if (typeof line !== 'string') throw new Error(`the broker exited before it was ready: ${stderr}`);
+    const { grpc, http } = JSON.parse(line) as { grpc: string; http: string };
+    const stop = async (signal: NodeJS.Signals): Promise<number | null> => {
+      child.kill(signal);
+      await closed;
+      return child.exitCode;
+    };
+    return { grpc, http, stop };
+  }
+
+  /** Starts a NATS server or a cluster, and resolves with the value for `--nats-servers`. */
+  async nats(count = 1): Promise<string> {
+    const servers = count === 1 ? [await NatsServer.start()] : await NatsServer.cluster(count);
+    this.natsServers.push(...servers);
+    return servers.map(({ url }) => url).join(',');
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    open.delete(this);
+    for (const { child } of this.children) child.kill('SIGKILL');
+    await Promise.all(this.children.map(({ closed }) => closed));
+    await Promise.all(this.natsServers.map((server) => server.remove()));
+    rmSync(this.dir, { recursive: true, force: true });
+  }
+
+  private track(child: ChildProcess): Promise<unknown[]> {
+    const closed = new Promise<unknown[]>((resolve) => child.once('close', () => resolve([])));
+    this.children.push({ child, closed });
+    return closed;
+  }
+}

@@ -1,0 +1,81 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, test } from '@jest/globals';
+import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
+import type { Version } from './versions.ts';
+import { CURRENT, mixedVersions, RELEASES } from './versions.ts';
+
+/** Types that resolve to `never` unless `New` lacks something that `Old` has. */
+const TYPE_CHECKS = `
+type None<Removed extends never> = Removed;
+type Arity<T> = NonNullable<T> extends (...args: infer Args) => unknown ? Args['length'] : never;
+type RemovedMembers<Old, New> = [Old] extends [string] ? Exclude<Old, New> : Exclude<keyof Old, keyof New>;
+type ChangedArities<Old, New> = {
+  [Key in keyof Old & keyof New]: [Arity<Old[Key]>] extends [Arity<New[Key]>] ? never : Key;
+}[keyof Old & keyof New];
+type Removed<Old, New> = RemovedMembers<Old, New> | ([Old] extends [object] ? ChangedArities<Old, New> : never);
+`;
+
+describe.each(RELEASES)('the TypeScript SDK of $name', (release) => {
+  test(
+    'every export, member and argument still exists, and the programs in its manual still compile',
+    async () => {
+      await using sandbox = new Sandbox();
+      const types = exportedTypes(release);
+      expect(types).toContain('TaskInput');
+      const comparison = [
+        `import type * as Old from '${release.sdk}';`,
+        `import type * as New from '${CURRENT.sdk}';`,
+        TYPE_CHECKS,
+        'export type Values = None<Removed<typeof Old, typeof New>>;',
+        ...types.map((name) => `export type ${name} = None<Removed<Old.${name}, New.${name}>>;`),
+      ];
+      writeFileSync(join(sandbox.dir, 'exports.mts'), comparison.join('\n'));
+      writeFileSync(join(sandbox.dir, 'manual.mts'), manual(release, CURRENT, 'localhost:50051').program);
+      const project = {
+        extends: CURRENT.path('tsconfig.json'),
+        compilerOptions: {
+          typeRoots: [CURRENT.path('node_modules/@types')],
+          rewriteRelativeImportExtensions: false,
+        },
+        include: ['.'],
+      };
+      writeFileSync(join(sandbox.dir, 'tsconfig.json'), JSON.stringify(project));
+      expect(await sandbox.run(CURRENT.path('node_modules/.bin/tsc'), '--pretty', '-p', '.')).toBe('');
+    },
+    TIMEOUT_MS,
+  );
+
+  test.each(mixedVersions(release))(
+    'the programs in its manual print what it says with the SDK of $sdk.name and the broker of $broker.name',
+    async ({ sdk, broker }) => {
+      await using sandbox = new Sandbox();
+      const { grpc } = await sandbox.serve(broker.cli, '--data-log', 'memory');
+      const { program, output } = manual(release, sdk, grpc);
+      expect(output).not.toBe('');
+      writeFileSync(join(sandbox.dir, 'manual.mts'), program);
+      expect(await sandbox.run('node', 'manual.mts')).toBe(output);
+    },
+    TIMEOUT_MS,
+  );
+});
+
+/** The names of the types and classes that the SDK exports. */
+function exportedTypes(version: Version): string[] {
+  const lists = version.read('src/client/index.ts').match(/(?<=^export (type )?\{)[^}]+/gm) ?? [];
+  // Service descriptors are only values; `buf breaking` checks their content.
+  return lists
+    .flatMap((list) => list.match(/\b[A-Z]\w+/g) ?? [])
+    .filter((name) => !/^(Admin|Broker)$/.test(name));
+}
+
+/** The examples in a release's docs/sdk.md as one program that imports `sdk`, and the output that the page shows. */
+function manual(release: Version, sdk: Version, address: string): { program: string; output: string } {
+  const page = release.read('docs/sdk.md');
+  const [connection = '', ...examples] = page.match(/(?<=^```ts\n).*?(?=^```)/gms) ?? [];
+  const program = [connection, ...examples.map((example) => `{\n${example}}\n`)].join('');
+  return {
+    program: program.replaceAll('agenthub/client', sdk.sdk).replaceAll('localhost:50051', address),
+    output: (page.match(/(?<=^```text\n).*?(?=^```)/gms) ?? []).join(''),
+  };
+}
