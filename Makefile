@@ -14,9 +14,12 @@ CODE := $(wildcard src operator test examples tools)
 LINT := tools/lint/node_modules/.bin
 CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
-PYTHON_CODE := packages/python examples/python test/support
+PYTHON_CODE := packages/python examples/python test/support test/release/python
 PYTHON_RULES := packages/python/pyproject.toml
-GO_CODE := packages/go test/bench/load/go
+GO_MODULES := packages/go test/bench/load/go
+# It has no module of its own, because the tests build it against each release.
+GO_RELEASE_PROGRAM := test/release/go/main.go
+GO_CODE := $(GO_MODULES) $(GO_RELEASE_PROGRAM)
 RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RULES)
 JEST := node --experimental-vm-modules --disable-warning=ExperimentalWarning node_modules/jest/bin/jest.js
 
@@ -48,14 +51,14 @@ packages: install ## Write the packages for npm, with and without the broker, an
 # Building the API server takes minutes, so a selection of tests gets it only if the selection names its users.
 KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
 
-test: install lint-tools nats-server $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
+test: install lint-tools nats-server releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
 	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,operator-test-oldest)
 	@echo 'All long suites pass.'
 
-e2e-suites: install nats-server .tools/bin/nats-server-2.10 prometheus $(KUBE_FOR_TESTS)
+e2e-suites: install nats-server .tools/bin/nats-server-2.10 prometheus releases release-tools $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
 check: install lint-tools ## Check types, style, formatting, imports, unused code and generated files
@@ -155,7 +158,7 @@ format: install lint-tools .tools/python/linters ## Format the code, and fix wha
 	@gofmt -w $(GO_CODE)
 
 clean: ## Remove everything installed or built here; data of brokers stays
-	@rm -rf node_modules tools/lint/node_modules tools/compare/node_modules .tools dist coverage packages/python/agenthub/v1
+	@rm -rf node_modules tools/lint/node_modules tools/compare/node_modules .tools dist packages/client/dist coverage packages/python/agenthub/v1
 
 # The parts of `make check`.
 .PHONY: types lint formatted imports unused protos generated python go
@@ -202,7 +205,8 @@ python: .tools/python/linters
 go:
 	@echo '· go: gofmt, go vet (make format fixes some of it)'
 	@unformatted="$$(gofmt -l $(GO_CODE))"; if [ -n "$$unformatted" ]; then echo "$$unformatted"; exit 1; fi
-	@for module in $(GO_CODE); do go -C $$module vet ./...; done
+	@for module in $(GO_MODULES); do go -C $$module vet ./...; done
+	@go -C packages/go vet $(CURDIR)/$(GO_RELEASE_PROGRAM)
 
 # Every tools/generate-*.ts writes its files below the folder that is its argument.
 define write-generated
@@ -241,6 +245,34 @@ lint-tools: tools/lint/node_modules/.installed
 tools/lint/node_modules/.installed: tools/lint/package.json tools/lint/package-lock.json
 	@echo 'Installing the linters.'
 	@$(NPM_INSTALL) --prefix tools/lint
+	@touch $@
+
+.PHONY: releases release-tools
+RELEASES := $(addprefix .tools/releases/,$(shell awk '/^[0-9]/ { print $$1 }' tools/releases/releases.txt))
+releases: $(RELEASES:=/.installed)
+release-tools: $(RELEASES:=/.tools/python/installed) .tools/python/installed .tools/bin/apidiff
+
+.tools/releases/%/.installed: tools/releases/extract.sh tools/releases/releases.txt
+	@echo 'Installing release $*.'
+	@tools/releases/extract.sh $* $(@D)
+	@touch $@
+
+.tools/releases/%/.tools/python/installed: .tools/releases/%/.installed
+	@echo 'Installing the Python SDK of release $*.'
+	@python3 -m venv $(@D)
+	@$(@D)/bin/pip install --quiet --disable-pip-version-check $(<D)/packages/python
+	@touch $@
+
+# Installed from a copy of its package.json, so that the checks of tools/ don't meet a node_modules.
+.tools/node-20/installed: tools/node-20/package.json
+	@echo 'Installing Node 20.'
+	@mkdir -p $(@D) && cp $< $(@D)
+	@$(NPM_INSTALL) --prefix $(@D)
+	@touch $@
+
+.tools/bin/apidiff: tools/apidiff/go.mod tools/apidiff/go.sum
+	@echo 'Building apidiff.'
+	@go -C $(<D) build -o $(CURDIR)/$@ golang.org/x/exp/cmd/apidiff
 	@touch $@
 
 .PHONY: nats-server

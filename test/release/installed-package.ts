@@ -1,0 +1,54 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from '@jest/globals';
+import type { Sandbox } from './sandbox.ts';
+import { CURRENT } from './versions.ts';
+
+/** A real Node 20, which `make test` installs. */
+export const NODE_20 = CURRENT.path('.tools/node-20/node_modules/.bin/node');
+
+/** Runs `npm pack` on a folder of this checkout, and resolves with the path of the tarball. */
+export async function pack(sandbox: Sandbox, folder: string): Promise<string> {
+  const name = await sandbox.run('npm', 'pack', '--silent', CURRENT.path(folder));
+  return join(sandbox.dir, name.trim());
+}
+
+/** Serves, works and publishes with an installed `agenthub` command. Resolves with the address of the broker. */
+export async function expectCommandsToWork(sandbox: Sandbox, agenthub: string): Promise<string> {
+  const { grpc } = await sandbox.serve(agenthub);
+  sandbox.start(agenthub, '--broker', grpc, 'work', 'type:shout', '--exec', 'tr a-z A-Z');
+  const result = await sandbox.run(
+    agenthub,
+    '--broker',
+    grpc,
+    'task',
+    'publish',
+    'type:shout',
+    'hello',
+    '--wait',
+  );
+  expect(result.trim()).toBe('HELLO');
+  return grpc;
+}
+
+/** Runs the README's program in `folder`, where `sdk` is the name to import. */
+export async function expectSdkToWork(
+  sandbox: Sandbox,
+  sdk: string,
+  address: string,
+  folder = sandbox.dir,
+): Promise<void> {
+  const [example = ''] = /(?<=^```ts\n).*?(?=^```)/ms.exec(CURRENT.read('README.md')) ?? [];
+  const program = join(folder, 'agents.mts');
+  writeFileSync(program, example.replace('agenthub/client', sdk).replaceAll('localhost:50051', address));
+  expect(await sandbox.run('node', program)).toContain("reader { summary: 'Agents send each other tasks.' }");
+}
+
+/** Commits everything in a folder to a new repository, and resolves with its URL for npm. */
+export async function gitUrl(sandbox: Sandbox, folder: string): Promise<string> {
+  const identity = ['-c', 'user.name=Test', '-c', 'user.email=test@example.com'];
+  for (const args of [['init'], ['add', '--all'], ['commit', '--no-gpg-sign', '--message', 'Test']]) {
+    await sandbox.runIn(folder, 'git', ...identity, ...args);
+  }
+  return `git+file://${folder}`;
+}

@@ -1,0 +1,53 @@
+/**
+ * npm's `prepare` script: builds dist/ for `npm pack` and for an installation from a git URL or a folder.
+ *
+ * Plain JavaScript, because it runs on the Node of the machine, which may not strip types.
+ */
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, realpathSync, rmSync } from 'node:fs';
+import { basename, join } from 'node:path';
+
+const root = process.cwd();
+const { env } = process;
+
+if (!isDependencyInstall()) {
+  if (basename(root).startsWith('git-clone')) removeGlobalLink();
+  if (!existsSync('node_modules/.bin/tsc')) installCompiler();
+  rmSync('dist', { recursive: true, force: true });
+  npm('run', 'build');
+}
+
+/** Whether npm is only installing the dependencies of this checkout, as in `make install`. A checkout runs src/. */
+function isDependencyInstall() {
+  const isGlobal = env.npm_config_global === 'true' || env.npm_config_location === 'global';
+  return ['install', 'ci'].includes(env.npm_command) && env.npm_config_local_prefix === root && !isGlobal;
+}
+
+/**
+ * Repairs `npm install --global <git URL>`. npm runs `npm install` in a temporary clone and passes `--global` on, which
+ * replaces the package's folder with a link to the clone. npm would unpack through that link, then delete the clone.
+ *
+ * The replacement would also delete dependencies that are being unpacked. `bundleDependencies` in package.json prevents
+ * that: npm unpacks a package that bundles anything before it unpacks the other dependencies.
+ */
+function removeGlobalLink() {
+  const folder = join(env.npm_config_global_prefix, 'lib/node_modules', env.npm_package_name);
+  if (!existsSync(folder) || realpathSync(folder) !== root) return;
+  rmSync(folder);
+  mkdirSync(folder);
+}
+
+/** A global installation leaves out the development dependencies. */
+function installCompiler() {
+  npm('install', '--include=dev', '--ignore-scripts', '--no-save', '--no-audit', '--no-fund');
+}
+
+/** Runs npm on this folder, even during a global installation. Standard output is reserved for `npm pack --json`. */
+function npm(...args) {
+  const local = ['--global=false', '--location=project', '--prefix', root];
+  const { error, status } = spawnSync('npm', [...args, ...local], {
+    stdio: ['ignore', process.stderr, process.stderr],
+  });
+  if (error) throw error;
+  if (status !== 0) process.exit(status ?? 1);
+}
