@@ -2,8 +2,6 @@ import { readFileSync } from 'node:fs';
 import { HubError } from '../std/errors.ts';
 import { textIn } from '../std/text.ts';
 
-export { textIn };
-
 /**
  * Reads a text file that the user has named, in any encoding that {@link textIn} accepts.
  *

@@ -20,7 +20,7 @@ import {
   tokens,
   UNBOUNDED,
 } from './kinds.ts';
-import { natsServers } from './nats-servers.ts';
+import { natsServers, natsServersProblem } from './nats-servers.ts';
 import { requiredClaims } from './required-claims.ts';
 import { throttles } from './throttle.ts';
 import { formatDuration, formatSize } from './units.ts';
@@ -340,6 +340,9 @@ export function configSchema(memoryBytes: number, cores = 1) {
           "The `sync_interval` of the servers, which they don't report. With `always`, acknowledgements promise to survive a power failure, so set it only if it is true.",
         ),
       }).superRefine((nats, check) => {
+        const problem = natsServersProblem(nats.servers);
+        if (problem !== undefined)
+          check.addIssue({ code: 'custom', path: ['servers'], message: `is not accepted; ${problem}` });
         together(check, nats, 'user', 'password');
         together(check, nats, 'userFile', 'passwordFile');
         together(check, nats, 'certFile', 'keyFile');
