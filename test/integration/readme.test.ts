@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { parse } from 'yaml';
 import { brokers } from '../support/broker.ts';
 
 const run = promisify(execFile);
@@ -75,4 +76,13 @@ test('the test in docs/sdk.md passes', async () => {
   } finally {
     rmSync(folder, { recursive: true });
   }
+});
+
+test('the Kubernetes steps in the README build and push the image that the chart pulls', () => {
+  const readme = readFileSync(join(ROOT, 'README.md'), 'utf8');
+  const chart = parse(readFileSync(join(ROOT, 'charts/agenthub/Chart.yaml'), 'utf8')) as {
+    appVersion: string;
+  };
+  const image = `${/--set image\.repository=(\S+)/.exec(readme)?.[1]}:${chart.appVersion}`;
+  expect(readme).toContain(`docker build -t ${image} .\ndocker push ${image}\n`);
 });
