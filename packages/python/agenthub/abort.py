@@ -24,7 +24,11 @@ class Aborted(threading.Event):
     def cancels(self, future: Future[Any]) -> None:
         """Cancels the future when the event is set."""
         self.on_set(future.cancel)
-        future.add_done_callback(lambda _: self._callbacks.pop(future.cancel, False))
+        future.add_done_callback(lambda done: self._callbacks.pop(done.cancel, False))
+
+    def drop_callbacks(self) -> None:
+        """For a task that has ended: breaks the reference cycles that would keep its payload in memory."""
+        self._callbacks.clear()
 
     def set(self) -> None:
         """Sets the event, and calls the callbacks in the order of their registration."""

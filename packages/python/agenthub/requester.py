@@ -6,6 +6,7 @@ from collections import deque
 from concurrent.futures import CancelledError, Future
 from dataclasses import dataclass, field
 from functools import partial
+from typing import cast
 
 import grpc
 
@@ -89,7 +90,7 @@ class Requester:
                 with span.activate():
                     ack = self._publisher.publish(task, id_is_generated=id_is_generated)
                 ack.add_done_callback(partial(self._published, pending))
-        request.add_done_callback(lambda _: self._forget(pending, request))
+        request.add_done_callback(partial(self._forget, pending))
         if aborted := current_abort.get():
             aborted.cancels(request)
 
@@ -128,10 +129,10 @@ class Requester:
             # The broker pushes progress and the result only to the session that published the id first.
             self._poller.add(partial(self._poll, pending))
 
-    def _forget(self, pending: Pending, request: Request) -> None:
+    def _forget(self, pending: Pending, request: Future[Message]) -> None:
         """A request that is done and still listed was cancelled."""
         with self._lock:
-            if span := pending.requests.pop(request, None):
+            if span := pending.requests.pop(cast(Request, request), None):
                 span.end(CancelledError())
                 self._cancel_if_abandoned(pending)
 
