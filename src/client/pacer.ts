@@ -4,6 +4,7 @@ import type { Clock } from '../std/clock.ts';
 export const SLICE_MS = 250;
 /** The pause after a blocked turn, as a share of that turn. Large results need several round trips to leave. */
 const PAUSE_SHARE = 0.05;
+/** Below {@link SLICE_MS}, so that a pause is never mistaken for a blocked turn. */
 const MAX_PAUSE_MS = 200;
 /** One more asynchronous handler may start per turn for each so many that have started without blocking. */
 const RAMP_STARTS = 16;
@@ -17,7 +18,7 @@ const RAMP_STARTS = 16;
  * growing numbers while no turn is blocked.
  */
 export class Pacer {
-  /** How many turns that started a handler were blocked. */
+  /** How often the event loop was found blocked. */
   blockedTurns = 0;
   private readonly clock: Clock;
   private readonly flush: () => void;
@@ -60,8 +61,11 @@ export class Pacer {
   /** Called when such a promise has settled, and the handler's settlement is queued. */
   finished(): void {
     const now = this.clock.elapsed();
-    // Waiting and blocking look the same from here, and a minimal pause is cheap in both cases.
-    if (now - this.lastActive >= SLICE_MS) this.pause(0);
+    if (now - this.lastActive >= SLICE_MS) {
+      // The time was spent waiting or blocking. Only an overdue pause tells which, but pausing is cheap in both cases.
+      if (this.pauses > 0) this.blockedTurns++;
+      this.pause(0);
+    }
     this.lastActive = now;
   }
 

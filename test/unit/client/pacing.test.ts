@@ -129,3 +129,19 @@ test('a slow listener does not let its backlog grow without bound', async () => 
   for (let copy = 0; copy < 10; copy++) scene.broker.link.deliver(1, new Uint8Array(0), { payload });
   expect(handler).toHaveBeenCalledTimes(5);
 });
+
+test('a worker whose handlers begin to block after an await goes back to running one at a time', async () => {
+  const scene = new Scene();
+  let blockMs = 0;
+  const handler = jest.fn(() => sleep(scene.broker.clock, 50).then(() => scene.block(blockMs)));
+  await scene.attach((hub) => work(hub, handler));
+  scene.deliver(1);
+  await scene.broker.pass(1_000);
+  blockMs = 3_000;
+  scene.deliver(2);
+  await scene.broker.pass(1_000);
+  handler.mockClear();
+  scene.deliver(10);
+  await scene.broker.pass(40);
+  expect(handler).toHaveBeenCalledTimes(1);
+});
