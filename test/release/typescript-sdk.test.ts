@@ -13,7 +13,12 @@ type RemovedMembers<Old, New> = [Old] extends [string] ? Exclude<Old, New> : Exc
 type ChangedArities<Old, New> = {
   [Key in keyof Old & keyof New]: [Arity<Old[Key]>] extends [Arity<New[Key]>] ? never : Key;
 }[keyof Old & keyof New];
-type Removed<Old, New> = RemovedMembers<Old, New> | ([Old] extends [object] ? ChangedArities<Old, New> : never);
+// Only the SDK's own session calls these methods of workers and listeners.
+type SessionCallbacks = 'deliver' | 'aborted' | 'lost';
+type Removed<Old, New> = Exclude<
+  RemovedMembers<Old, New> | ([Old] extends [object] ? ChangedArities<Old, New> : never),
+  SessionCallbacks
+>;
 `;
 
 describe.each(RELEASES)('the TypeScript SDK of $name', (release) => {
