@@ -6,5 +6,5 @@
 // What is missing here can be called with the generated stubs in agenthub/agenthubv1, for which a Client is the
 // connection:
 //
-//	agenthubv1.NewAdminClient(client).ListAgents(ctx, &agenthubv1.ListAgentsRequest{})
+//	agenthubv1.NewAdminClient(client).ListMailboxes(ctx, &agenthubv1.ListMailboxesRequest{})
 package agenthub

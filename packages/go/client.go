@@ -6,6 +6,8 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"os"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -26,13 +28,15 @@ type Options struct {
 	// Agent is your name: that of the worker in results, and of the requester of tasks. Without it, results come to a
 	// name that nobody else has, and are lost with the program.
 	Agent string
-	// Token is the bearer token, if the broker needs one.
+	// Token is the bearer token, if the broker needs one. Default: the content of the file in
+	// AGENTHUB_CLIENT_TOKEN_FILE, or else AGENTHUB_CLIENT_TOKEN.
 	Token string
 	// TokenSource gives a token that expires. It is called before each connection.
 	TokenSource func(context.Context) (string, error)
-	// TLS turns on TLS. &tls.Config{} trusts the usual authorities.
+	// TLS turns on TLS. &tls.Config{} trusts the system root CAs. Default: what AGENTHUB_CLIENT_TLS, _CA_FILE,
+	// _CERT_FILE, _KEY_FILE and _SERVER_NAME say.
 	TLS *tls.Config
-	// Namespace is the one to work in, for administrators of the default namespace.
+	// Namespace is the one to work in, for administrators of the default namespace. Default: AGENTHUB_CLIENT_NAMESPACE.
 	Namespace string
 	// Durability is what your tasks must survive when they are acknowledged. A broker that can't do that refuses them.
 	// Default: whatever it can.
@@ -69,6 +73,9 @@ type Client struct {
 
 // Connect connects to a broker, such as localhost:50051, or to one of several, separated by commas. It tries for ten
 // seconds at most, or until ctx is done; later on, ctx has no meaning. The error is an [*Error] if the broker refuses.
+//
+// An empty address stands for AGENTHUB_CLIENT_HOST or AGENTHUB_BROKER_ADDR, with the port in AGENTHUB_CLIENT_PORT or
+// AGENTHUB_BROKER_PORT, and for localhost:50051 without those.
 func Connect(ctx context.Context, address string, options *Options) (*Client, error) {
 	if options == nil {
 		options = &Options{}
@@ -80,10 +87,14 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 	if c.log == nil {
 		c.log = slog.Default()
 	}
-	if err := checkText(c.agent, options.Namespace); err != nil {
+	if err := checkText("Agent", c.agent); err != nil {
 		return nil, err
 	}
-	c.session = newSession(newDialer(address, options), c.agent, c.log)
+	dialer, err := newDialer(address, options, os.Getenv)
+	if err != nil {
+		return nil, err
+	}
+	c.session = newSession(dialer, c.agent, c.log)
 	c.inbox = newInbox(c.session, c.agent, c.log)
 	c.session.progressed = c.inbox.progressed
 	running, cut := context.WithCancel(context.Background())
@@ -94,7 +105,7 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 	if _, err := c.session.connected(ctx); err != nil {
 		cut()
 		<-c.session.over
-		return nil, fmt.Errorf("no connection to %s: %w", address, err)
+		return nil, fmt.Errorf("no connection to %s: %w", strings.Join(dialer.addresses, ","), err)
 	}
 	return c, nil
 }
@@ -115,7 +126,7 @@ func (c *Client) Close() error {
 	_ = s.await(context.Background(), func() bool { return len(s.held) == 0 })
 	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
 	defer cancel()
-	_ = s.await(ctx, func() bool { return len(s.calls)+s.abandoned == 0 })
+	_ = s.await(ctx, func() bool { return len(s.calls)+s.abandoned == 0 && !c.inbox.cancelling() })
 	s.gone = true
 	if s.link == nil {
 		c.cut()

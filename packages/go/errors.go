@@ -85,19 +85,33 @@ func (e *TaskFailedError) Error() string {
 	return text
 }
 
-type permanentError struct{ error }
+type permanentError struct{ cause error }
 
-func (e permanentError) Unwrap() error { return e.error }
+func (e permanentError) Error() string {
+	if e.cause == nil {
+		return "permanent failure"
+	}
+	return e.cause.Error()
+}
+
+func (e permanentError) Unwrap() error { return e.cause }
 
 // Permanent marks an error that a handler returns: another attempt would fail as well, so there is none.
 func Permanent(err error) error { return permanentError{err} }
 
 type laterError struct {
-	error
+	cause error
 	after time.Duration
 }
 
-func (e laterError) Unwrap() error { return e.error }
+func (e laterError) Error() string {
+	if e.cause == nil {
+		return "retry in " + e.after.String()
+	}
+	return e.cause.Error()
+}
+
+func (e laterError) Unwrap() error { return e.cause }
 
 // RetryLater marks an error that a handler returns because a model or a site is busy. The task comes again after that
 // time, and loses no attempt. 0, as of a missing header, stands for a second.
@@ -106,13 +120,4 @@ func RetryLater(after time.Duration, err error) error {
 		after = time.Second
 	}
 	return laterError{err, after}
-}
-
-// mayPass says whether another attempt makes sense. It does not if an agent that the handler has asked has used up its
-// attempts: they would multiply with ours.
-func mayPass(err error) bool {
-	if failed := (*TaskFailedError)(nil); errors.As(err, &failed) {
-		return failed.Result.Outcome == OutcomeExpired
-	}
-	return !errors.As(err, new(permanentError))
 }

@@ -1,12 +1,11 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"math"
 	"math/rand/v2"
-	"net"
-	"net/netip"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -22,29 +21,41 @@ type dialer struct {
 	addresses []string
 	// Where to begin, so that not all programs begin with the same broker.
 	first     int
-	tls       *tls.Config
+	tls       func() (*tls.Config, error)
 	namespace string
 	token     func(context.Context) (string, error)
 }
 
-func newDialer(address string, options *Options) dialer {
-	d := dialer{tls: options.TLS, namespace: options.Namespace, token: options.TokenSource}
-	if token := options.Token; d.token == nil {
-		d.token = func(context.Context) (string, error) { return token, nil }
+// newDialer takes from the environment what the arguments leave open.
+func newDialer(address string, options *Options, env environment) (d dialer, err error) {
+	d = dialer{
+		tls:       fixedTLS(options.TLS),
+		namespace: cmp.Or(options.Namespace, env.value(namespaceVariable)),
+		token:     options.TokenSource,
 	}
-	for each := range strings.SplitSeq(address, ",") {
-		d.addresses = append(d.addresses, withPort(strings.TrimSpace(each)))
+	if address == "" {
+		d.addresses, err = env.addresses()
+	} else {
+		d.addresses, err = parseAddresses(address, "the address", defaultPort)
+	}
+	if err != nil {
+		return d, err
 	}
 	d.first = rand.IntN(len(d.addresses))
-	return d
-}
-
-func withPort(address string) string {
-	const port = "50051"
-	if _, err := netip.ParseAddr(strings.Trim(address, "[]")); err == nil || !strings.Contains(address, ":") {
-		return net.JoinHostPort(strings.Trim(address, "[]"), port)
+	if d.token == nil && options.Token != "" {
+		d.token = fixedToken(options.Token)
 	}
-	return address
+	if d.token == nil {
+		if d.token, err = env.tokenSource(); err != nil {
+			return d, err
+		}
+	}
+	if options.TLS == nil {
+		if d.tls, err = env.tlsSource(); err != nil {
+			return d, err
+		}
+	}
+	return d, checkText("the namespace", d.namespace)
 }
 
 // dial gives a connection to an address or, if it is empty, to one of our own: after each failure the next one. What it
@@ -64,9 +75,13 @@ func (d *dialer) dial(ctx context.Context, address string, failures int) (*grpc.
 	if d.namespace != "" {
 		about = append(about, "agenthub-namespace", d.namespace)
 	}
+	config, err := d.tls()
+	if err != nil {
+		return nil, nil, err
+	}
 	security := insecure.NewCredentials()
-	if d.tls != nil {
-		security = credentials.NewTLS(d.tls)
+	if config != nil {
+		security = credentials.NewTLS(config)
 	}
 	conn, err := grpc.NewClient(address,
 		grpc.WithTransportCredentials(security),

@@ -1,8 +1,8 @@
 package agenthub
 
 import (
+	"cmp"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"math"
 	"strings"
@@ -43,7 +43,7 @@ func (o Outcome) String() string {
 type TaskInput struct {
 	// To is an agent (planner), whoever has a capability (type:summarize), or all agents that are there now (*).
 	To string
-	// Payload is bytes, text, or anything that [json.Marshal] takes.
+	// Payload is bytes, text, or anything that [encoding/json.Marshal] encodes without loss. Other values are refused.
 	Payload any
 	// ContentType is the media type of the payload. Default: what the payload is.
 	ContentType string
@@ -87,7 +87,7 @@ type Repeat struct {
 
 // message is the task as the broker gets it.
 func (t TaskInput) message() (*pb.Task, error) {
-	payload, contentType, err := encode(t.Payload)
+	payload, contentType, err := encode("payload", t.Payload)
 	if err != nil {
 		return nil, err
 	}
@@ -121,25 +121,20 @@ func (t TaskInput) message() (*pb.Task, error) {
 		TtlMs:       int64(math.Ceil(t.TTL.Seconds() * 1000)),
 		KeepResult:  t.KeepResult,
 	}
-	texts := []string{t.ID, t.To, t.Type, t.Requester, contentType, t.ContextID}
+	err = cmp.Or(
+		checkText("ID", t.ID), checkText("To", t.To), checkText("Type", t.Type), checkText("Requester", t.Requester),
+		checkText("ContentType", contentType), checkText("ContextID", t.ContextID),
+	)
 	if t.Repeat != nil {
 		task.Repeat = &pb.Repeat{Cron: t.Repeat.Cron, TimeZone: t.Repeat.TimeZone}
-		texts = append(texts, t.Repeat.Cron, t.Repeat.TimeZone)
+		err = cmp.Or(err, checkText("Repeat", t.Repeat.Cron, t.Repeat.TimeZone))
 	}
 	for name, value := range t.Headers {
-		texts = append(texts, name, value)
-	}
-	return task, checkText(texts...)
-}
-
-// checkText says which text is none: a message that has it could not be sent, on no connection.
-func checkText(texts ...string) error {
-	for _, text := range texts {
-		if !utf8.ValidString(text) {
-			return fmt.Errorf("agenthub: %q is not UTF-8: only payloads may have such bytes", text)
+		if err == nil && !(utf8.ValidString(name) && utf8.ValidString(value)) {
+			err = checkText("Headers"+keyStep(name), name, value)
 		}
 	}
-	return nil
+	return task, err
 }
 
 // Task is what a handler works on, and what a listener hears.
@@ -164,14 +159,14 @@ type Task struct {
 // Decode reads the payload as JSON, or text into a *string. If a handler returns its error, the task fails for good,
 // because another attempt would read the same.
 func (t *Task) Decode(into any) error {
-	if err := decode(t.Payload, t.ContentType, into); err != nil {
+	if err := decode("payload", t.Payload, t.ContentType, into); err != nil {
 		return Permanent(fmt.Errorf("the payload of the task can't be read: %w", err))
 	}
 	return nil
 }
 
-// Progress tells who asked how far the work is, in percent, and what there is so far: bytes, text, anything that
-// [json.Marshal] takes, or nil. Some reports may get lost, so say everything each time.
+// Progress tells who asked how far the work is, in percent, and what there is so far: bytes, text, a
+// JSON-serializable value, or nil. Some reports may get lost, so say everything each time.
 func (t *Task) Progress(percent int, message string, soFar any) {
 	if t.job != nil {
 		t.job.progress(percent, message, soFar)
@@ -222,7 +217,7 @@ type Result struct {
 }
 
 // Decode reads the payload as JSON, or text into a *string.
-func (r *Result) Decode(into any) error { return decode(r.Payload, r.ContentType, into) }
+func (r *Result) Decode(into any) error { return decode("result", r.Payload, r.ContentType, into) }
 
 func resultOf(result *pb.Result) *Result {
 	return &Result{
@@ -255,7 +250,7 @@ type Progress struct {
 }
 
 // Decode reads the payload as JSON, or text into a *string.
-func (p Progress) Decode(into any) error { return decode(p.Payload, p.ContentType, into) }
+func (p Progress) Decode(into any) error { return decode("progress", p.Payload, p.ContentType, into) }
 
 func progressOf(progress *pb.Progress) Progress {
 	return Progress{
@@ -265,34 +260,6 @@ func progressOf(progress *pb.Progress) Progress {
 		Payload:     progress.Payload,
 		ContentType: progress.ContentType,
 	}
-}
-
-const plainText = "text/plain"
-
-// encode gives a payload in bytes, and its content type.
-func encode(content any) ([]byte, string, error) {
-	switch content := content.(type) {
-	case nil:
-		return nil, "", nil
-	case []byte:
-		return content, "", nil
-	case string:
-		return []byte(content), plainText, nil
-	}
-	payload, err := json.Marshal(content)
-	if err != nil {
-		return nil, "", fmt.Errorf("agenthub: a payload is bytes, text, or what JSON can say: %w", err)
-	}
-	return payload, "application/json", nil
-}
-
-// decode reads what encode has made. A string is text, and no JSON.
-func decode(payload []byte, contentType string, into any) error {
-	if text, ok := into.(*string); ok && contentType == plainText {
-		*text = string(payload)
-		return nil
-	}
-	return json.Unmarshal(payload, into)
 }
 
 // milliseconds rounds up, because 0 stands for the broker's default.

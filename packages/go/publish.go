@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	pb "agenthub/agenthubv1"
@@ -20,6 +22,28 @@ const (
 	repeatLevel = 2
 )
 
+// Duplicate says whether the broker dropped a published task because its ID was already in use.
+type Duplicate int
+
+const (
+	// DuplicateUnknown means that the broker could not check, or that the task was sent again after a failure.
+	DuplicateUnknown Duplicate = iota
+	// DuplicateNo means that the task is new. A task with a generated ID always is.
+	DuplicateNo
+	// DuplicateYes means that the publish had no effect.
+	DuplicateYes
+)
+
+func (d Duplicate) String() string {
+	switch d {
+	case DuplicateNo:
+		return "no"
+	case DuplicateYes:
+		return "yes"
+	}
+	return "unknown"
+}
+
 // Receipt says what became of a published task.
 type Receipt struct {
 	ID string
@@ -27,6 +51,8 @@ type Receipt struct {
 	Recipients int
 	// Err says why it was not accepted. Nil: it was.
 	Err error
+	// Duplicate says whether the ID of an accepted task was already in use.
+	Duplicate Duplicate
 }
 
 // Publish returns when the broker has stored the task. What is refused for a while, as by a full mailbox, is published
@@ -64,23 +90,26 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 	c.session.mu.Lock()
 	level := c.session.level
 	c.session.mu.Unlock()
-	messages := make([]*pb.Task, len(tasks))
+	messages, chosen := make([]*pb.Task, len(tasks)), make([]bool, len(tasks))
 	for i, each := range tasks {
 		if each.Repeat != nil && level < repeatLevel {
 			return nil, errors.New("agenthub: this broker has an earlier version, which would do the task once: update it")
 		}
 		message, err := each.message()
 		if err != nil {
+			if len(tasks) > 1 {
+				err = fmt.Errorf("task %d: %w", i, err)
+			}
 			return nil, err
 		}
-		messages[i] = message
+		messages[i], chosen[i] = message, each.ID != ""
 	}
-	return c.offer(ctx, ctx, messages), nil
+	return c.offer(ctx, ctx, messages, chosen), nil
 }
 
 // offer publishes tasks, and again those that are refused for a while, until ctx is done. It waits for answers until
-// patience is done.
-func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task) []Receipt {
+// patience is done. chosen marks the tasks whose IDs the caller chose.
+func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen []bool) []Receipt {
 	span := publishing(ctx, tasks)
 	defer span.End()
 	receipts := make([]Receipt, len(tasks))
@@ -97,8 +126,10 @@ func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task) []Receip
 		receipts[i].ID = each.Id
 		left[i] = i
 	}
+	// A task that an earlier try may have stored is not checked, because it would be a duplicate of itself.
+	check := slices.Clone(chosen)
 	for {
-		batches := c.send(patience, tasks, left)
+		batches := c.send(patience, tasks, check, left)
 		left = nil
 		pause := retryTime
 		for _, batch := range batches {
@@ -106,16 +137,28 @@ func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task) []Receip
 			for _, at := range batch.tasks {
 				receipts[at].answered(said.err)
 			}
-			for _, each := range said.refused {
+			for _, each := range said.ack.GetRefused() {
 				refusal, at := refused(each), batch.tasks[each.Index]
 				receipts[at].Err = refusal
 				if refusal.temporary() {
 					left = append(left, at)
 					pause = max(pause, refusal.RetryAfter)
+					check[at] = check[at] && !said.resent && refusal.Code == codes.ResourceExhausted
 				}
 			}
-			for _, each := range said.recipients {
+			for _, each := range said.ack.GetRecipients() {
 				receipts[batch.tasks[each.Index]].Recipients = int(each.Count)
+			}
+			for _, at := range batch.tasks {
+				if !chosen[at] && receipts[at].Err == nil {
+					receipts[at].Duplicate = DuplicateNo
+				}
+			}
+			for _, index := range said.ack.GetCreated() {
+				receipts[batch.tasks[index]].Duplicate = DuplicateNo
+			}
+			for _, index := range said.ack.GetDuplicates() {
+				receipts[batch.tasks[index]].Duplicate = DuplicateYes
 			}
 		}
 		if len(left) == 0 {
@@ -162,7 +205,8 @@ func (b batch) answer(patience context.Context) answer {
 }
 
 // send publishes the tasks at these places, in as few batches as make sense. It waits while too much has no answer.
-func (c *Client) send(patience context.Context, tasks []*pb.Task, places []int) []batch {
+// check marks the tasks that the broker should check for duplicates.
+func (c *Client) send(patience context.Context, tasks []*pb.Task, check []bool, places []int) []batch {
 	s := c.session
 	s.mu.Lock()
 	mostTasks, mostBytes := int(s.limits.GetBatchTasks()), min(batchBytes, int(s.limits.GetFrameBytes())/2)
@@ -175,6 +219,9 @@ func (c *Client) send(patience context.Context, tasks []*pb.Task, places []int) 
 			size += proto.Size(tasks[at])
 			if n := len(publish.Tasks); n > 0 && (size > mostBytes || n >= mostTasks) {
 				break
+			}
+			if check[at] {
+				publish.CheckDuplicates = append(publish.CheckDuplicates, uint32(len(publish.Tasks)))
 			}
 			publish.Tasks = append(publish.Tasks, tasks[at])
 		}

@@ -6,28 +6,16 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "agenthub/agenthubv1"
 )
 
-var (
-	// When to ask the broker for the first time what became of a request.
-	lookTime = 5 * time.Second
-	// How long the result of a task that has ended may take to arrive.
-	arrivalTime = 30 * time.Second
-)
-
 const (
-	maxLookTime = time.Minute
-	callTime    = 10 * time.Second
-	// How many requests at a time ask what became of their tasks. Thousands would leave the broker no time for the tasks.
-	lookers = 8
 	// How many results may be on their way to us at a time.
 	resultWindow = 1000
 	// How many ended requests are remembered, to recognize results that come late.
@@ -43,7 +31,8 @@ const (
 // it is not nil, is called with what the worker says until then.
 //
 // The error is a [*TaskFailedError] if the task did not succeed. When ctx is done before it has ended, the task is cancelled. A
-// task with KeepResult and an ID goes on: ask again, also after a crash, and you get the same result.
+// task with KeepResult and an ID goes on: ask again, also after a crash or from another program, and you get its progress
+// and the same result.
 func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(Progress)) (result *Result, err error) {
 	if input.To == "*" || input.Repeat != nil {
 		return nil, errors.New("agenthub: this task has many results: publish it with a Requester, and read its Results")
@@ -67,7 +56,7 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 		}
 		span.End()
 	}()
-	w, err := c.inbox.expect(taskKey{task.To, task.Id})
+	w, err := c.inbox.expect(ctx, taskKey{task.To, task.Id})
 	if err != nil {
 		return nil, err
 	}
@@ -79,69 +68,64 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 	case <-ctx.Done():
 		return nil, fmt.Errorf("agenthub: no connection to ask for task %s: %w", task.Id, context.Cause(ctx))
 	}
-	accepted := make(chan error, 1)
-	go func() { accepted <- c.offer(ctx, context.WithoutCancel(ctx), []*pb.Task{task})[0].Err }()
+	if ctx.Err() != nil {
+		return nil, noResult(ctx, task)
+	}
+	accepted := make(chan Receipt, 1)
+	go func() { accepted <- c.offer(ctx, context.WithoutCancel(ctx), []*pb.Task{task}, []bool{chosen})[0] }()
 	waiting := accepted
 
-	// A result is given once, and a broker in memory forgets its tasks. So look now and then whether there is something
-	// to wait for.
-	pause, missed := lookTime, false
-	look := time.NewTimer(pause)
-	defer look.Stop()
-	looked := make(chan sight, 1)
-	looking, stop := context.WithCancel(ctx)
+	observations := make(chan observation)
+	var polls sync.WaitGroup
+	defer polls.Wait()
+	polling, stop := context.WithCancel(ctx)
 	defer stop()
+	var merger progressMerger
+	report := func(progress *pb.Progress, polled bool) {
+		if onProgress != nil && merger.accepts(progress, polled) {
+			onProgress(progressOf(progress))
+		}
+	}
 	for {
 		select {
 		case progress := <-w.progress:
-			if onProgress != nil {
-				onProgress(progress)
-			}
+			report(progress, false)
 		case result := <-w.result:
-			for len(w.progress) > 0 && onProgress != nil {
-				onProgress(<-w.progress)
-			}
+			w.drainProgress(report)
 			return end(result)
-		case err := <-waiting:
-			if err != nil {
+		case receipt := <-waiting:
+			if receipt.Err != nil {
 				if ctx.Err() != nil && !task.KeepResult {
 					// The last refusal may have left open whether the broker has the task.
 					c.abandon(task, nil)
 				}
-				return nil, err
+				return nil, receipt.Err
 			}
 			waiting = nil
-			if task.KeepResult {
-				look.Reset(0)
-			}
+			polls.Go(func() { poller{c, task, chosen, receipt.Duplicate}.run(polling, observations) })
 		case <-w.replies.over:
 			return nil, w.replies.err
 		case <-ctx.Done():
 			if !task.KeepResult {
 				c.abandon(task, waiting)
 			}
-			return nil, fmt.Errorf("agenthub: no result of task %s for %s: %w", task.Id, task.To, context.Cause(ctx))
-		case <-look.C:
-			if waiting != nil {
-				look.Reset(pause)
-				continue
-			}
-			go func() { looked <- c.look(looking, task, chosen) }()
-		case seen := <-looked:
+			return nil, noResult(ctx, task)
+		case seen := <-observations:
+			w.drainProgress(report)
 			switch {
+			case seen.err != nil:
+				return nil, seen.err
 			case seen.result != nil:
 				return end(seen.result)
-			case seen.missing == "":
-				look.Reset(pause)
-				pause, missed = min(2*pause, maxLookTime), false
-			case missed:
-				return nil, fmt.Errorf("agenthub: task %s for %s %s", task.Id, task.To, seen.missing)
-			default:
-				missed = true
-				look.Reset(arrivalTime)
 			}
+			report(seen.progress, true)
 		}
 	}
+}
+
+// noResult is the error of a request whose ctx is done.
+func noResult(ctx context.Context, task *pb.Task) error {
+	return fmt.Errorf("agenthub: no result of task %s for %s: %w", task.Id, task.To, context.Cause(ctx))
 }
 
 func end(result *Result) (*Result, error) {
@@ -151,51 +135,8 @@ func end(result *Result) (*Result, error) {
 	return nil, &TaskFailedError{Result: result}
 }
 
-// ends are the states after which a task has no other result.
-var ends = map[pb.TaskState]bool{
-	pb.TaskState_TASK_STATE_SUCCEEDED: true,
-	pb.TaskState_TASK_STATE_FAILED:    true,
-	pb.TaskState_TASK_STATE_CANCELLED: true,
-	pb.TaskState_TASK_STATE_EXPIRED:   true,
-	pb.TaskState_TASK_STATE_DEAD:      true,
-	pb.TaskState_TASK_STATE_FINISHED:  true,
-}
-
-// sight is what the broker knows of a task: its result, if that is kept, or why none will come, unless it is on its way.
-type sight struct {
-	result  *Result
-	missing string
-}
-
-func (c *Client) look(ctx context.Context, task *pb.Task, chosen bool) sight {
-	select {
-	case c.inbox.looking <- struct{}{}:
-		defer func() { <-c.inbox.looking }()
-	case <-ctx.Done():
-		return sight{}
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTime)
-	defer cancel()
-	request := &pb.GetTaskRequest{TaskId: task.Id, Mailbox: task.To, IncludeResult: task.KeepResult}
-	found, err := pb.NewBrokerClient(c).GetTask(ctx, request)
-	switch {
-	case status.Code(err) == codes.NotFound:
-		return sight{missing: "is lost: ask again"}
-	case err != nil:
-		return sight{}
-	case found.Result != nil:
-		return sight{result: resultOf(found.Result)}
-	// Nobody else can have asked for an ID that was made up here.
-	case chosen && ends[found.Task.GetState()]:
-		return sight{missing: "has ended, and its result was taken before: choose another ID"}
-	case found.Task.GetWaitsFor() == pb.WaitCause_WAIT_CAUSE_NO_WORKER:
-		c.inbox.unserved(task.To)
-	}
-	return sight{}
-}
-
 // abandon cancels a task when its publish has been answered. Also if that was an error: the broker may have it.
-func (c *Client) abandon(task *pb.Task, accepted <-chan error) {
+func (c *Client) abandon(task *pb.Task, accepted <-chan Receipt) {
 	s := c.session
 	cancel := func() {
 		s.begin(&pb.ClientFrame{Cancel: []*pb.CancelCall{{Mailbox: task.To, TaskId: task.Id, Reason: "nobody waits for it"}}})
@@ -224,7 +165,20 @@ type waiter struct {
 	key      taskKey
 	replies  *attachment
 	result   chan *Result
-	progress chan Progress
+	progress chan *pb.Progress
+	// Closed when the caller has given up, and the request is about to cancel its task.
+	done <-chan struct{}
+}
+
+// drainProgress reports the progress that has been pushed so far.
+func (w *waiter) drainProgress(report func(progress *pb.Progress, polled bool)) {
+	for range len(w.progress) {
+		select {
+		case progress := <-w.progress:
+			report(progress, false)
+		default:
+		}
+	}
 }
 
 // inbox gives results and progress to the requests that wait for them.
@@ -234,6 +188,8 @@ type inbox struct {
 	log     *slog.Logger
 	// As many as may look at a time.
 	looking chan struct{}
+	// Held for followSpacing by the follower whose turn it is to poll.
+	followTurn chan struct{}
 	// The rest is guarded by the lock of the session.
 	replies *attachment
 	waiting map[taskKey][]*waiter
@@ -246,19 +202,20 @@ type inbox struct {
 
 func newInbox(session *session, agent string, log *slog.Logger) *inbox {
 	return &inbox{
-		session: session,
-		agent:   agent,
-		log:     log,
-		looking: make(chan struct{}, lookers),
-		waiting: map[taskKey][]*waiter{},
-		ended:   map[taskKey]int64{},
-		idle:    map[string]bool{},
+		session:    session,
+		agent:      agent,
+		log:        log,
+		looking:    make(chan struct{}, lookers),
+		followTurn: make(chan struct{}, 1),
+		waiting:    map[taskKey][]*waiter{},
+		ended:      map[taskKey]int64{},
+		idle:       map[string]bool{},
 	}
 }
 
 // expect registers a request for the result of a task. It may come before the task is published, if it was published
 // before.
-func (b *inbox) expect(key taskKey) (*waiter, error) {
+func (b *inbox) expect(ctx context.Context, key taskKey) (*waiter, error) {
 	b.session.mu.Lock()
 	defer b.session.mu.Unlock()
 	if b.replies == nil || b.replies.err != nil {
@@ -273,7 +230,8 @@ func (b *inbox) expect(key taskKey) (*waiter, error) {
 		key:      key,
 		replies:  b.replies,
 		result:   make(chan *Result, 1),
-		progress: make(chan Progress, progressKept),
+		progress: make(chan *pb.Progress, progressKept),
+		done:     ctx.Done(),
 	}
 	b.waiting[key] = append(b.waiting[key], w)
 	return w, nil
@@ -287,6 +245,23 @@ func (b *inbox) forget(w *waiter) {
 		delete(b.waiting, w.key)
 		b.remember(w.key, 0)
 	}
+	if b.session.closing {
+		b.session.changed.Broadcast()
+	}
+}
+
+// cancelling reports whether a request has been given up, and has yet to cancel its task.
+func (b *inbox) cancelling() bool {
+	for _, waiters := range b.waiting {
+		for _, each := range waiters {
+			select {
+			case <-each.done:
+				return true
+			default:
+			}
+		}
+	}
+	return false
 }
 
 // remember notes that a request has ended. The time is 0 if no result was delivered.
@@ -338,7 +313,7 @@ func (b *inbox) progressed(progress *pb.Progress) {
 			default:
 			}
 		}
-		each.progress <- progressOf(progress)
+		each.progress <- progress
 	}
 }
 

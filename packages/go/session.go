@@ -117,6 +117,8 @@ type lease struct {
 	cancel context.CancelCauseFunc
 	// Until when its time was extended.
 	until time.Time
+	// Whether the broker has aborted the lease, and waits for the work to stop before it frees the throttle slot.
+	aborted bool
 }
 
 // call is something that needs an answer.
@@ -125,12 +127,18 @@ type call struct {
 	size  int
 	// Has room for the answer, so that nobody needs to wait for it.
 	answer chan answer
+	// How often the call has been sent.
+	sends int
+	// Whether the call releases an aborted lease, which must not be listed as in flight.
+	aborted bool
 }
 
 type answer struct {
-	refused    []*pb.Refusal
-	recipients []*pb.Recipients
-	err        error
+	// Set for a publish.
+	ack *pb.PublishAck
+	// Whether the call was sent more than once, so that an earlier copy may have taken effect.
+	resent bool
+	err    error
 }
 
 func newSession(dialer dialer, client string, log *slog.Logger) *session {
@@ -326,7 +334,9 @@ func (s *session) leases() [][]byte {
 	}
 	for _, each := range s.calls {
 		for _, settle := range each.frame.Settle {
-			ids = append(ids, settle.Settlements[0].Lease)
+			if !each.aborted {
+				ids = append(ids, settle.Settlements[0].Lease)
+			}
 		}
 	}
 	return ids
@@ -341,21 +351,23 @@ func (s *session) hear(l *link, frame *pb.ServerFrame) {
 		s.attached(each)
 	}
 	for _, ack := range frame.PublishAck {
-		s.answered(ack.Batch, answer{refused: ack.Refused, recipients: ack.Recipients})
+		s.answered(ack.Batch, answer{ack: ack})
 	}
 	for _, ack := range frame.SettleAck {
 		s.settled(ack)
 	}
 	for _, each := range frame.Abort {
 		if held := s.held[string(each.Lease)]; held != nil {
+			held.aborted = true
 			s.drop(held, errors.New(each.Reason))
 		}
 	}
-	for _, each := range frame.Delivery {
-		s.delivered(each)
-	}
+	// Progress comes first, because a result in the same frame ends its request.
 	for _, each := range frame.Progress {
 		s.progressed(each)
+	}
+	for _, each := range frame.Delivery {
+		s.delivered(each)
 	}
 	for _, each := range frame.Cancel {
 		if each.Refusal != nil && refused(each.Refusal).temporary() {
@@ -547,7 +559,7 @@ func (s *session) delivered(delivery *pb.Delivery) {
 	s.held[string(held.id)] = held
 	if a == nil {
 		// It has crossed our detach.
-		s.settle(held, &pb.Settlement{Verdict: &pb.Settlement_Released{Released: &pb.Released{}}})
+		s.settle(held, release(0))
 		return
 	}
 	a.deliver(delivery, held)
@@ -560,8 +572,13 @@ func (s *session) drop(held *lease, why error) {
 	s.changed.Broadcast()
 }
 
-// settle ends a lease, if it is still ours.
+// settle ends a lease, if it is still ours. An aborted lease is released instead, which frees its throttle slot.
 func (s *session) settle(held *lease, settlement *pb.Settlement) {
+	if held.aborted {
+		held.aborted = false
+		s.finish(held.id, release(0)).aborted = true
+		return
+	}
 	if s.held[string(held.id)] != held {
 		return
 	}
@@ -569,16 +586,21 @@ func (s *session) settle(held *lease, settlement *pb.Settlement) {
 	s.drop(held, context.Canceled)
 }
 
-func (s *session) finish(lease []byte, settlement *pb.Settlement) {
+func (s *session) finish(lease []byte, settlement *pb.Settlement) *call {
 	settlement.Lease = lease
-	s.begin(&pb.ClientFrame{Settle: []*pb.Settle{{Settlements: []*pb.Settlement{settlement}}}})
+	return s.begin(&pb.ClientFrame{Settle: []*pb.Settle{{Settlements: []*pb.Settlement{settlement}}}})
+}
+
+// release is the settlement that hands a task back without counting an attempt.
+func release(after time.Duration) *pb.Settlement {
+	return &pb.Settlement{Verdict: &pb.Settlement_Released{Released: &pb.Released{AfterMs: milliseconds(after)}}}
 }
 
 // handBack gives others what an attachment still holds. That is no attempt.
 func (s *session) handBack(a *attachment) {
 	for _, each := range s.held {
 		if each.attachment == a {
-			s.settle(each, &pb.Settlement{Verdict: &pb.Settlement_Released{Released: &pb.Released{}}})
+			s.settle(each, release(0))
 		}
 	}
 }
@@ -598,6 +620,10 @@ func (s *session) settled(ack *pb.SettleAck) {
 		return
 	}
 	for _, each := range ack.Refused {
+		if c.aborted {
+			// The broker refuses every settlement of an aborted lease.
+			break
+		}
 		refusal := refused(each)
 		settlement := c.frame.Settle[0].Settlements[0]
 		if refusal.temporary() {
@@ -667,6 +693,12 @@ func (s *session) say(number uint64) {
 		}})
 		return
 	}
+	if c.sends++; c.sends > 1 {
+		// The broker may have stored the first copy, and would report the tasks as duplicates of themselves.
+		for _, each := range c.frame.Publish {
+			each.CheckDuplicates = nil
+		}
+	}
 	s.link.batch(c, s.limits)
 }
 
@@ -691,6 +723,7 @@ func (s *session) answered(number uint64, a answer) {
 	if c.frame.Publish != nil {
 		s.unacknowledged -= c.size
 	}
+	a.resent = c.sends > 1
 	c.answer <- a
 	s.changed.Broadcast()
 }

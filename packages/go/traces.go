@@ -32,6 +32,9 @@ func begin(ctx context.Context, what string, kind trace.SpanKind, task *pb.Task)
 }
 
 func fail(span trace.Span, err error) {
+	if !span.IsRecording() {
+		return
+	}
 	span.RecordError(err)
 	span.SetStatus(codes.Error, err.Error())
 }

@@ -1,8 +1,8 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -29,6 +29,8 @@ const (
 	// StateDead is that of a dead letter: the broker has given the task up.
 	StateDead      = TaskState(pb.TaskState_TASK_STATE_DEAD)
 	StateDelivered = TaskState(pb.TaskState_TASK_STATE_DELIVERED)
+	// StateFinished is that of a task that has ended, and whose outcome the broker no longer remembers.
+	StateFinished = TaskState(pb.TaskState_TASK_STATE_FINISHED)
 )
 
 func (s TaskState) String() string {
@@ -145,7 +147,7 @@ func (c *Client) happened(ctx context.Context, request *pb.WatchTasksRequest) ([
 // on, use [Client.Watch].
 func (c *Client) Listen(ctx context.Context, mailbox string, types ...string) (<-chan *Task, error) {
 	spec := &pb.Attach{Mailbox: mailbox, Types: types, Listener: true, Agent: c.agent}
-	if err := checkText(slices.Concat(types, []string{mailbox})...); err != nil {
+	if err := cmp.Or(checkText("mailbox", mailbox), checkText("types", types...)); err != nil {
 		return nil, err
 	}
 	s := c.session

@@ -1,12 +1,11 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -19,13 +18,12 @@ import (
 const (
 	defaultConcurrency = 10
 	defaultGrace       = 10 * time.Second
-	maxErrorBytes      = 4096
 )
 
 // How long a handler may go on after its ctx has ended before the next task begins beside it.
 var heedTime = 10 * time.Second
 
-// Handler works on a task. What it returns is the result: bytes, text, or anything that [json.Marshal] takes. After an
+// Handler works on a task. What it returns is the result: bytes, text, or a JSON-serializable value. After an
 // error the task comes again, until its attempts are used up; see [Permanent] and [RetryLater].
 //
 // ctx ends when the result is of no use any more, as the task was cancelled, given to another worker, or handed back.
@@ -34,7 +32,8 @@ type Handler func(ctx context.Context, task *Task) (any, error)
 
 // WorkOptions say how to work. All of them are optional.
 type WorkOptions struct {
-	// Concurrency is how many handlers run at a time. Default: 10.
+	// Concurrency is how many handlers run at a time. A handler whose ctx has ended counts until it returns, for ten
+	// seconds at most. Default: 10.
 	Concurrency int
 	// Types are those of the tasks to work on. Others stay in the mailbox. Default: all.
 	Types []string
@@ -68,12 +67,11 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 			}
 		}
 		fail(span, err)
-		if later := (laterError{}); errors.As(err, &later) {
-			return &pb.Settlement{Verdict: &pb.Settlement_Released{
-				Released: &pb.Released{AfterMs: milliseconds(later.after)},
-			}}, nil
+		verdict := classify(err)
+		if verdict.kind == kindRetryLater {
+			return release(verdict.after), nil
 		}
-		return failure(err.Error(), mayPass(err)), err
+		return failure(describe(err), verdict.kind != kindPermanent), err
 	})
 }
 
@@ -85,9 +83,10 @@ func (c *Client) Results(ctx context.Context, requester string, handler func(con
 		if err == nil {
 			return &pb.Settlement{}, nil
 		}
-		failed := failure(err.Error(), mayPass(err))
-		if later := (laterError{}); errors.As(err, &later) {
-			failed.GetFailed().RetryAfterMs = milliseconds(later.after)
+		verdict := classify(err)
+		failed := failure(describe(err), verdict.kind != kindPermanent)
+		if verdict.kind == kindRetryLater {
+			failed.GetFailed().RetryAfterMs = milliseconds(verdict.after)
 		}
 		return failed, err
 	})
@@ -107,7 +106,7 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 	if grace == 0 {
 		grace = defaultGrace
 	}
-	if err := checkText(slices.Concat(options.Types, []string{mailbox, agent})...); err != nil {
+	if err := cmp.Or(checkText("mailbox", mailbox), checkText("Agent", agent), checkText("Types", options.Types...)); err != nil {
 		return err
 	}
 	// Handlers outlive ctx for a while.
@@ -167,6 +166,12 @@ func (w *worker) deliver(delivery *pb.Delivery, held *lease) {
 }
 
 func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
+	s, settlement := w.client.session, release(0)
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.settle(held, settlement)
+	}()
 	// The broker gives us no more than there are places, but takes a task back before its handler has returned.
 	select {
 	case w.places <- struct{}{}:
@@ -175,19 +180,20 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	}
 	leave := sync.OnceFunc(func() { <-w.places })
 	defer leave()
+	if ctx.Err() != nil {
+		return
+	}
 	heeded := context.AfterFunc(ctx, func() { time.AfterFunc(w.heedTime, leave) })
-	s, log := w.client.session, w.client.log.With("mailbox", held.attachment.spec.Mailbox, "attempt", delivery.Attempt)
-	settlement := failure("the handler has ended its goroutine", true)
+	defer heeded()
+	log := w.client.log.With("mailbox", held.attachment.spec.Mailbox, "attempt", delivery.Attempt)
+	settlement = failure("the handler has ended its goroutine", true)
 	// Also after a panic or runtime.Goexit the task must not stay here.
 	defer func() {
 		if fault := recover(); fault != nil {
-			log.Error("a handler has panicked", "panic", fault, "stack", string(debug.Stack()))
-			settlement = failure(fmt.Sprint("panic: ", fault), true)
+			stack := string(debug.Stack())
+			log.Error("a handler has panicked", "panic", fault, "stack", stack)
+			settlement = panicFailure(fault, stack)
 		}
-		heeded()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.settle(held, settlement)
 	}()
 	var err error
 	settlement, err = w.handle(ctx, delivery, &job{session: s, lease: held, log: log})
@@ -204,7 +210,7 @@ type job struct {
 }
 
 func (j *job) progress(percent int, message string, soFar any) {
-	payload, contentType, err := encode(soFar)
+	payload, contentType, err := encode("progress", soFar)
 	if err != nil {
 		j.log.Warn("a progress report is not sent", "error", err)
 		return
@@ -227,7 +233,7 @@ func (j *job) progress(percent int, message string, soFar any) {
 }
 
 func (c *Client) completed(answer any) (*pb.Settlement, error) {
-	payload, contentType, err := encode(answer)
+	payload, contentType, err := encode("result", answer)
 	if err != nil {
 		return nil, Permanent(err)
 	}
@@ -240,9 +246,4 @@ func (c *Client) completed(answer any) (*pb.Settlement, error) {
 	return &pb.Settlement{Verdict: &pb.Settlement_Completed{
 		Completed: &pb.Completed{Payload: payload, ContentType: contentType},
 	}}, nil
-}
-
-func failure(why string, retryable bool) *pb.Settlement {
-	why = strings.ToValidUTF8(why[:min(len(why), maxErrorBytes)], "\uFFFD")
-	return &pb.Settlement{Verdict: &pb.Settlement_Failed{Failed: &pb.Failed{Error: why, Retryable: retryable}}}
 }

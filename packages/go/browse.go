@@ -1,0 +1,226 @@
+package agenthub
+
+import (
+	"context"
+	"iter"
+	"strings"
+	"time"
+
+	pb "agenthub/agenthubv1"
+)
+
+// The largest page that a broker returns.
+const maxPageSize = 1000
+
+// TaskInfo is what the broker knows about a task. Times that don't apply are zero.
+type TaskInfo struct {
+	ID          string
+	Mailbox     string
+	State       TaskState
+	Type        string
+	Requester   string
+	Priority    Priority
+	Attempts    int
+	MaxAttempts int
+	AcceptedAt  time.Time
+	// NotBefore is the earliest delivery of a delayed task.
+	NotBefore time.Time
+	Deadline  time.Time
+	// Executor is the agent that holds a running task, or that made the last attempt of a dead letter.
+	Executor string
+	// HeldSince is when the worker received a running task.
+	HeldSince time.Time
+	// WaitsFor is why a queued or delayed task is not running, such as turn, backoff, no-worker or throttle.
+	WaitsFor string
+	// Repeat is set if the task repeats. It was last due at AcceptedAt, and is next due at NotBefore.
+	Repeat *Repeat
+	// DeadReason is why the broker gave up on a dead letter.
+	DeadReason string
+	// DeadError is the last error of a dead letter.
+	DeadError string
+	// DeadStack is the stack trace of that error, if the worker sent one.
+	DeadStack string
+	DeadAt    time.Time
+	// PayloadBytes is the stored size of the task, including headers and names.
+	PayloadBytes int
+	// Progress is the latest report, if there is one.
+	Progress *Progress
+	// Task is the task with its payload, if IncludeTask was set.
+	Task *Task
+	// Result is set if IncludeResult was set and the result is kept.
+	Result *Result
+}
+
+// GetTaskOptions select the optional parts of a [TaskInfo].
+type GetTaskOptions struct {
+	// IncludeTask returns the task with its payload.
+	IncludeTask bool
+	// IncludeResult returns the result of a dead letter, or of a task with KeepResult.
+	IncludeResult bool
+}
+
+// GetTask returns what the broker knows about a task. For an unknown task, the error is an [*Error] with the code
+// NotFound. With an empty mailbox, all unfinished tasks are searched, which is slow when many are queued.
+func (c *Client) GetTask(ctx context.Context, mailbox, id string, options *GetTaskOptions) (*TaskInfo, error) {
+	if options == nil {
+		options = &GetTaskOptions{}
+	}
+	found, err := pb.NewBrokerClient(c).GetTask(ctx, &pb.GetTaskRequest{
+		Mailbox:       mailbox,
+		TaskId:        id,
+		IncludeTask:   options.IncludeTask,
+		IncludeResult: options.IncludeResult,
+	})
+	if err != nil {
+		return nil, err
+	}
+	info := taskInfoOf(found.Task)
+	if found.Result != nil {
+		info.Result = resultOf(found.Result)
+	}
+	return info, nil
+}
+
+// TaskQuery selects tasks. The zero value selects all unfinished tasks and dead letters.
+type TaskQuery struct {
+	// Mailbox selects the tasks and dead letters of one mailbox.
+	Mailbox string
+	// States default to queued, delayed, running and dead. Succeeded and cancelled select tasks whose results are kept.
+	States    []TaskState
+	Type      string
+	Requester string
+	// PageSize is the number of tasks that one call loads, at most 1000. Default: 100.
+	PageSize int
+	// IncludeTask returns the tasks with their payloads.
+	IncludeTask bool
+}
+
+// ListTasks iterates over the tasks that match a query, loading one page at a time. An error ends the iteration. Tasks in
+// a pool without a live broker are missing, with a warning in the log.
+func (c *Client) ListTasks(ctx context.Context, query TaskQuery) iter.Seq2[*TaskInfo, error] {
+	states := make([]pb.TaskState, len(query.States))
+	for i, state := range query.States {
+		states[i] = pb.TaskState(state)
+	}
+	return paginate(taskInfoOf, func(token string) ([]*pb.TaskView, string, error) {
+		page, err := pb.NewBrokerClient(c).ListTasks(ctx, &pb.ListTasksRequest{
+			Mailbox:     query.Mailbox,
+			States:      states,
+			Type:        query.Type,
+			Requester:   query.Requester,
+			PageSize:    uint32(min(max(query.PageSize, 0), maxPageSize)),
+			PageToken:   token,
+			IncludeTask: query.IncludeTask,
+		})
+		if pools := page.GetMissingPools(); len(pools) > 0 {
+			c.log.Warn("the tasks of pools without a live broker are not listed", "pools", pools)
+		}
+		return page.GetTasks(), page.GetNextPageToken(), err
+	})
+}
+
+// AgentInfo describes one subscription of an agent to a mailbox.
+type AgentInfo struct {
+	Agent   string
+	Mailbox string
+	// Types are the task types that the agent accepts. Empty means all.
+	Types []string
+	// Listener is true if the agent only gets copies of the tasks.
+	Listener bool
+	// Window is the number of tasks that the agent may hold. 0 means adaptive.
+	Window int
+	// InFlight is the number of tasks that the agent holds.
+	InFlight int
+	// Connected is false while the agent's session waits for a reconnect.
+	Connected  bool
+	AttachedAt time.Time
+}
+
+// ListAgents iterates over the subscriptions of the agents whose names begin with prefix. An error ends the iteration.
+func (c *Client) ListAgents(ctx context.Context, prefix string) iter.Seq2[*AgentInfo, error] {
+	return paginate(agentInfoOf, func(token string) ([]*pb.AgentView, string, error) {
+		request := &pb.ListAgentsRequest{Prefix: prefix, PageSize: maxPageSize, PageToken: token}
+		page, err := pb.NewAdminClient(c).ListAgents(ctx, request)
+		return page.GetAgents(), page.GetNextPageToken(), err
+	})
+}
+
+// paginate iterates over the converted items of all pages. load returns a page and the token of the next one.
+func paginate[View, Info any](convert func(View) *Info, load func(token string) ([]View, string, error)) iter.Seq2[*Info, error] {
+	return func(yield func(*Info, error) bool) {
+		for token := ""; ; {
+			views, next, err := load(token)
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, view := range views {
+				if !yield(convert(view), nil) {
+					return
+				}
+			}
+			if token = next; token == "" {
+				return
+			}
+		}
+	}
+}
+
+func taskInfoOf(view *pb.TaskView) *TaskInfo {
+	info := &TaskInfo{
+		ID:           view.Id,
+		Mailbox:      view.Mailbox,
+		State:        TaskState(view.State),
+		Type:         view.Type,
+		Requester:    view.Requester,
+		Priority:     Priority(view.Priority),
+		Attempts:     int(view.Attempts),
+		MaxAttempts:  int(view.MaxAttempts),
+		AcceptedAt:   optionalTime(view.AcceptedAtMs),
+		NotBefore:    optionalTime(view.NotBeforeMs),
+		Deadline:     optionalTime(view.DeadlineMs),
+		Executor:     view.Executor,
+		HeldSince:    optionalTime(view.HeldSinceMs),
+		DeadReason:   view.DeadReason,
+		DeadError:    view.DeadError,
+		DeadStack:    view.DeadStack,
+		DeadAt:       optionalTime(view.DeadAtMs),
+		PayloadBytes: int(view.PayloadBytes),
+	}
+	if view.WaitsFor != pb.WaitCause_WAIT_CAUSE_UNSPECIFIED {
+		cause := strings.TrimPrefix(view.WaitsFor.String(), "WAIT_CAUSE_")
+		info.WaitsFor = strings.ReplaceAll(strings.ToLower(cause), "_", "-")
+	}
+	if view.Repeat != nil {
+		info.Repeat = &Repeat{Cron: view.Repeat.Cron, TimeZone: view.Repeat.TimeZone}
+	}
+	if view.Progress != nil {
+		progress := progressOf(view.Progress)
+		info.Progress = &progress
+	}
+	if view.Task != nil {
+		info.Task = taskOf(view.Task, view.Attempts, view.AcceptedAtMs)
+	}
+	return info
+}
+
+func agentInfoOf(view *pb.AgentView) *AgentInfo {
+	return &AgentInfo{
+		Agent:      view.Agent,
+		Mailbox:    view.Mailbox,
+		Types:      view.Types,
+		Listener:   view.Listener,
+		Window:     int(view.Window),
+		InFlight:   int(view.InFlight),
+		Connected:  view.Connected,
+		AttachedAt: optionalTime(view.AttachedAtMs),
+	}
+}
+
+// optionalTime converts Unix milliseconds, of which 0 means none.
+func optionalTime(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}

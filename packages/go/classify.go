@@ -1,0 +1,129 @@
+package agenthub
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// The most errors that classify visits. The bound ends cycles.
+const maxClassifiedErrors = 10_000
+
+// errorKind is what an error means for the task. If one fmt.Errorf wraps several errors, the highest kind decides.
+type errorKind int
+
+const (
+	// A context was cancelled, usually because a sibling goroutine failed.
+	kindCancellation errorKind = iota
+	// The attempt has failed, and the task is retried.
+	kindOrdinary
+	kindRetryLater
+	kindPermanent
+)
+
+// verdict is the classification of a handler's error.
+type verdict struct {
+	kind errorKind
+	// The delay of kindRetryLater.
+	after time.Duration
+}
+
+var (
+	joinType         = reflect.TypeOf(errors.Join(context.Canceled))
+	multiWrapperType = reflect.TypeOf(fmt.Errorf("%w%w", context.Canceled, context.Canceled))
+)
+
+// classify decides what a handler's error means. In a chain of wrappers, the outermost error with a kind of its own
+// decides. A group is permanent if any member is, and is retried later only if all members ask for that.
+func classify(err error) verdict {
+	budget := maxClassifiedErrors
+	var visit func(error) verdict
+	visit = func(err error) verdict {
+		if own, ok := ownVerdict(err); ok {
+			return own
+		}
+		causes := causesOf(err)
+		if budget--; budget < 0 || len(causes) == 0 {
+			return verdict{kind: kindOrdinary}
+		}
+		combined, hasOrdinary := verdict{}, false
+		for _, cause := range causes {
+			member := visit(cause)
+			combined = verdict{max(combined.kind, member.kind), max(combined.after, member.after)}
+			hasOrdinary = hasOrdinary || member.kind == kindOrdinary
+		}
+		if combined.kind != kindRetryLater {
+			return verdict{kind: combined.kind}
+		}
+		// fmt.Errorf("%w: %w", ErrModel, err) labels one failure. It is not a group of independent failures.
+		if hasOrdinary && reflect.TypeOf(err) != multiWrapperType {
+			return verdict{kind: kindOrdinary}
+		}
+		return combined
+	}
+	return visit(err)
+}
+
+// ownVerdict classifies an error without looking at its causes.
+func ownVerdict(err error) (verdict, bool) {
+	if isNilPointer(err) {
+		return verdict{kind: kindOrdinary}, true
+	}
+	if _, ok := matches[permanentError](err); ok {
+		return verdict{kind: kindPermanent}, true
+	}
+	if later, ok := matches[laterError](err); ok {
+		return verdict{kindRetryLater, later.after}, true
+	}
+	if failed, ok := matches[*TaskFailedError](err); ok {
+		if failed.Result.Outcome == OutcomeExpired {
+			return verdict{kind: kindOrdinary}, true
+		}
+		// The sub-task has used up its attempts, which would multiply with those of its parent.
+		return verdict{kind: kindPermanent}, true
+	}
+	return verdict{kind: kindCancellation}, isCancellation(err)
+}
+
+// matches is [errors.As] without unwrapping.
+func matches[T error](err error) (T, bool) {
+	target, ok := err.(T)
+	if custom, hasAs := err.(interface{ As(any) bool }); hasAs && !ok {
+		ok = custom.As(&target)
+	}
+	return target, ok
+}
+
+func isCancellation(err error) bool {
+	if call, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
+		return call.GRPCStatus().Code() == codes.Canceled
+	}
+	// Errors of package net stand for context.Canceled without wrapping it.
+	if custom, ok := err.(interface{ Is(error) bool }); ok && len(causesOf(err)) == 0 {
+		return custom.Is(context.Canceled)
+	}
+	return err == context.Canceled
+}
+
+// causesOf returns the errors that err wraps directly.
+func causesOf(err error) []error {
+	if isNilPointer(err) {
+		return nil
+	}
+	var causes []error
+	if group, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, member := range group.Unwrap() {
+			if member != nil {
+				causes = append(causes, member)
+			}
+		}
+	} else if cause := errors.Unwrap(err); cause != nil {
+		causes = append(causes, cause)
+	}
+	return causes
+}

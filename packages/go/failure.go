@@ -1,0 +1,111 @@
+package agenthub
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	pb "agenthub/agenthubv1"
+)
+
+const (
+	maxErrorBytes = 4096
+	maxStackBytes = 8192
+	// The most errors whose causes describe follows.
+	maxDescribedErrors = 32
+)
+
+// failure is the settlement of a failed attempt.
+func failure(why string, retryable bool) *pb.Settlement {
+	failed := &pb.Failed{Error: truncate(why, maxErrorBytes), Retryable: retryable}
+	return &pb.Settlement{Verdict: &pb.Settlement_Failed{Failed: failed}}
+}
+
+// panicFailure is the settlement of an attempt that panicked. stack is the result of debug.Stack in the deferred call.
+func panicFailure(fault any, stack string) *pb.Settlement {
+	if err, ok := fault.(error); ok {
+		fault = describe(err)
+	}
+	// The frames above the panic belong to the recovery.
+	if start := strings.Index(stack, "\npanic("); start >= 0 {
+		stack = stack[start+1:]
+	}
+	settlement := failure(fmt.Sprint("panic: ", fault), true)
+	settlement.GetFailed().Stack = truncate(stack, maxStackBytes)
+	return settlement
+}
+
+// truncate returns at most limit bytes of valid UTF-8, which protobuf requires of strings.
+func truncate(text string, limit int) string {
+	text = strings.ToValidUTF8(text, "\uFFFD")
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+}
+
+// describe formats an error for requesters and dead letters: "Type: message", followed by its causes in the same form.
+func describe(err error) string {
+	budget := maxDescribedErrors
+	var visit func(err error, ancestors []error) string
+	visit = func(err error, ancestors []error) string {
+		message := messageOf(err)
+		if budget--; budget < 0 {
+			return joinTexts(": ", typeName(err), message)
+		}
+		if reflect.TypeOf(err) == joinType {
+			message = ""
+		}
+		if reflect.TypeOf(err).Kind() == reflect.Pointer {
+			ancestors = append(ancestors, err)
+		}
+		// Most messages quote their causes. Those are described in place, and the others are appended.
+		var quoted, appended []string
+		for _, cause := range slices.Backward(causesOf(err)) {
+			if slices.Contains(ancestors, cause) {
+				continue
+			}
+			plain, described := messageOf(cause), visit(cause, ancestors)
+			if at := strings.LastIndex(message, plain); at >= 0 && plain != "" {
+				quoted = slices.Insert(quoted, 0, described, message[at+len(plain):])
+				message = message[:at]
+			} else {
+				appended = append(appended, described)
+			}
+		}
+		slices.Reverse(appended)
+		return joinTexts(": ", typeName(err), message+strings.Join(quoted, ""), joinTexts("; ", appended...))
+	}
+	return visit(err, nil)
+}
+
+// messageOf is err.Error(), but survives a nil pointer in an error interface, as package fmt does.
+func messageOf(err error) string {
+	if isNilPointer(err) {
+		return "<nil>"
+	}
+	return err.Error()
+}
+
+func isNilPointer(content any) bool {
+	value := reflect.ValueOf(content)
+	return value.Kind() == reflect.Pointer && value.IsNil()
+}
+
+// typeName is the name of an error's type, such as fs.PathError, or empty for types that only carry or mark a message.
+func typeName(err error) string {
+	switch err.(type) {
+	case permanentError, laterError:
+		return ""
+	}
+	kind := reflect.TypeOf(err)
+	if kind.Kind() == reflect.Pointer {
+		kind = kind.Elem()
+	}
+	if path := kind.PkgPath(); path == "errors" || path == "fmt" || path == "" {
+		return ""
+	}
+	return kind.String()
+}
+
+func joinTexts(separator string, texts ...string) string {
+	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), separator)
+}

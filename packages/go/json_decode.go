@@ -1,0 +1,140 @@
+package agenthub
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// Integers with fewer digits are exact as a float64.
+const inexactDigits = 16
+
+var jsonEscape = regexp.MustCompile(`\\u[dD][89abAB][[:xdigit:]]{2}\\u[dD][c-fC-F][[:xdigit:]]{2}|\\u[[:xdigit:]]{4}|\\.`)
+
+// unmarshalExactly is [json.Unmarshal] without its silent changes. It refuses strings that are not valid Unicode, with a
+// path that begins with root. In an interface value, an integer that a float64 would round becomes a [json.Number].
+func unmarshalExactly(root string, payload []byte, into any) error {
+	if _, raw := into.(*json.RawMessage); !raw && !isUnicode(payload) && json.Valid(payload) {
+		if found := findInvalidString(json.NewDecoder(bytes.NewReader(payload)), payload); found != nil {
+			return fmt.Errorf("%s%s %w", root, found.path, found.reason)
+		}
+	}
+	if !hasLongInteger(payload) || !json.Valid(payload) {
+		return json.Unmarshal(payload, into)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(payload))
+	decoder.UseNumber()
+	err := decoder.Decode(into)
+	restoreFloats(reflect.ValueOf(into), map[reference]bool{})
+	return err
+}
+
+// isUnicode reports whether JSON text is UTF-8 and has no escape of a lone surrogate.
+func isUnicode(text []byte) bool {
+	if bytes.Contains(text, []byte(`\ud`)) || bytes.Contains(text, []byte(`\uD`)) {
+		for _, escape := range jsonEscape.FindAll(text, -1) {
+			if len(escape) == len(`\u0000`) {
+				if code, _ := strconv.ParseUint(string(escape[2:]), 16, 16); utf16.IsSurrogate(rune(code)) {
+					return false
+				}
+			}
+		}
+	}
+	return utf8.Valid(text)
+}
+
+// findInvalidString reads one value of valid JSON, and returns its first string or key that is not valid Unicode.
+func findInvalidString(decoder *json.Decoder, payload []byte) *loss {
+	next := func() (token json.Token, valid bool) {
+		start := decoder.InputOffset()
+		token, _ = decoder.Token()
+		return token, isUnicode(payload[start:decoder.InputOffset()])
+	}
+	token, valid := next()
+	if !valid {
+		return lossOf("has invalid UTF-8 or a lone surrogate")
+	}
+	if _, opens := token.(json.Delim); !opens {
+		return nil
+	}
+	for i := 0; decoder.More(); i++ {
+		step := indexStep(i)
+		if token == json.Delim('{') {
+			key, valid := next()
+			if !valid {
+				return lossOf("has a key with invalid UTF-8 or a lone surrogate")
+			}
+			step = keyStep(fmt.Sprint(key))
+		}
+		if found := findInvalidString(decoder, payload); found != nil {
+			return found.below(step)
+		}
+	}
+	next()
+	return nil
+}
+
+// hasLongInteger reports whether JSON text may have an integer that a float64 would round.
+func hasLongInteger(text []byte) bool {
+	digits, fraction := 0, false
+	for _, char := range text {
+		if char < '0' || char > '9' {
+			digits, fraction = 0, char == '.'
+		} else if digits++; digits >= inexactDigits && !fraction {
+			return true
+		}
+	}
+	return false
+}
+
+// restoreFloats undoes [json.Decoder.UseNumber] in the interface values below value, except for inexact integers.
+func restoreFloats(value reflect.Value, visited map[reference]bool) {
+	switch value.Kind() {
+	case reflect.Interface:
+		if !value.CanSet() {
+			return
+		}
+		number, ok := value.Interface().(json.Number)
+		if !ok {
+			restoreFloats(value.Elem(), visited)
+		} else if float, exact := exactFloat(number); exact && value.NumMethod() == 0 {
+			value.Set(reflect.ValueOf(float))
+		}
+	case reflect.Pointer:
+		if self := (reference{kind: value.Type(), address: value.Pointer()}); !visited[self] {
+			visited[self] = true
+			restoreFloats(value.Elem(), visited)
+		}
+	case reflect.Struct:
+		for _, field := range jsonFieldsOf(value.Type()) {
+			if member, err := value.FieldByIndexErr(field.index); err == nil && field.dropped == nil {
+				restoreFloats(member, visited)
+			}
+		}
+	case reflect.Slice, reflect.Array:
+		for i := range value.Len() {
+			restoreFloats(value.Index(i), visited)
+		}
+	case reflect.Map:
+		for key, element := range value.Seq2() {
+			// Elements of a map can't be changed in place.
+			settable := reflect.New(element.Type()).Elem()
+			settable.Set(element)
+			restoreFloats(settable, visited)
+			value.SetMapIndex(key, settable)
+		}
+	}
+}
+
+// exactFloat converts a number, and reports whether it keeps its value. A fraction counts as a float64 from the start.
+func exactFloat(number json.Number) (float64, bool) {
+	float, err := number.Float64()
+	text := number.String()
+	return float, err == nil && (strings.ContainsAny(text, ".eE") || strconv.FormatFloat(float, 'f', 0, 64) == text)
+}

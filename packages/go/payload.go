@@ -1,0 +1,50 @@
+package agenthub
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"unicode/utf8"
+)
+
+const plainText = "text/plain"
+
+// encode returns the bytes and the content type of a value. It refuses a value that JSON would change, with a path that
+// begins with root.
+func encode(root string, content any) ([]byte, string, error) {
+	switch content := content.(type) {
+	case nil:
+		return nil, "", nil
+	case []byte:
+		return content, "", nil
+	case string:
+		return []byte(content), plainText, nil
+	}
+	payload, err := json.Marshal(content)
+	if loss := findLoss(reflect.ValueOf(content), err); loss != nil {
+		return nil, "", fmt.Errorf("agenthub: %s%s %w", root, loss.path, loss.reason)
+	}
+	if err != nil {
+		return nil, "", fmt.Errorf("agenthub: %s is not JSON-serializable: %w", root, err)
+	}
+	return payload, "application/json", nil
+}
+
+// decode reads what encode has made. A string is text, not JSON. Paths in errors begin with root.
+func decode(root string, payload []byte, contentType string, into any) error {
+	if text, ok := into.(*string); ok && contentType == plainText {
+		*text = string(payload)
+		return nil
+	}
+	return unmarshalExactly(root, payload, into)
+}
+
+// checkText refuses invalid UTF-8 in a protobuf string, because a frame that has it can't be sent on any connection.
+func checkText(field string, texts ...string) error {
+	for _, text := range texts {
+		if !utf8.ValidString(text) {
+			return fmt.Errorf("agenthub: %s is not UTF-8: %q", field, text)
+		}
+	}
+	return nil
+}

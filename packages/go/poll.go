@@ -1,0 +1,192 @@
+package agenthub
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "agenthub/agenthubv1"
+)
+
+var (
+	// When to ask the broker for the first time what became of a request.
+	lookTime = 5 * time.Second
+	// How long the result of a task that has ended may take to arrive.
+	arrivalTime = 30 * time.Second
+)
+
+const (
+	maxLookTime = time.Minute
+	callTime    = 10 * time.Second
+	// How many requests at a time ask what became of their tasks. Thousands would leave the broker no time for the tasks.
+	lookers = 8
+	// The interval of a follower while the progress changes, and the interval that it backs off to otherwise.
+	minFollowInterval = 100 * time.Millisecond
+	maxFollowInterval = time.Second
+	// The time between the calls of all followers of a client: 200 calls a second.
+	followSpacing = 5 * time.Millisecond
+)
+
+// poller calls GetTask for a request whose task was accepted.
+//
+// The broker pushes progress and result only to the session that published a task first. A request that may not be the
+// first is a follower, and polls for both. Other requests only check now and then that their task still exists, because a
+// result is delivered once, and a broker in memory forgets its tasks.
+type poller struct {
+	client *Client
+	task   *pb.Task
+	// Whether the caller chose the ID, and whether the ID was in use.
+	chosen    bool
+	duplicate Duplicate
+}
+
+// observation is what a poller has found out. One field is set.
+type observation struct {
+	progress *pb.Progress
+	result   *Result
+	// Why no result will come.
+	err error
+}
+
+// run sends observations until ctx is done, or one of them ends the request.
+func (p poller) run(ctx context.Context, observations chan<- observation) {
+	send := func(seen observation) {
+		select {
+		case observations <- seen:
+		case <-ctx.Done():
+		}
+	}
+	started, following := time.Now(), p.duplicate != DuplicateNo
+	var latest *pb.Progress
+	var missingSince time.Time
+	// A follower's first call is immediate and outside the budget, so that a restarted program gets its kept results fast.
+	pause := lookTime
+	if following {
+		pause = 0
+	}
+	for sleep(ctx, pause) {
+		if following && pause > 0 && !p.client.inbox.awaitFollowTurn(ctx) {
+			return
+		}
+		found, err := p.getTask(ctx)
+		if result := found.GetResult(); result != nil {
+			send(observation{result: resultOf(result)})
+			return
+		}
+		view := found.GetTask()
+		switch why := p.whyMissing(view, err); {
+		case why == "":
+			missingSince = time.Time{}
+		case missingSince.IsZero():
+			missingSince = time.Now()
+		case time.Since(missingSince) >= arrivalTime:
+			send(observation{err: fmt.Errorf("agenthub: task %s for %s %s", p.task.Id, p.task.To, why)})
+			return
+		}
+		if view.GetWaitsFor() == pb.WaitCause_WAIT_CAUSE_NO_WORKER && time.Since(started) >= lookTime {
+			p.client.inbox.unserved(p.task.To)
+		}
+		following = following && status.Code(err) != codes.PermissionDenied
+		switch progress := view.GetProgress(); {
+		case following && progress != nil && !sameReport(progress, latest):
+			latest, pause = progress, minFollowInterval
+			send(observation{progress: progress})
+		case following:
+			pause = min(max(2*pause, minFollowInterval), maxFollowInterval)
+		case missingSince.IsZero():
+			pause = min(max(2*pause, lookTime), maxLookTime)
+		default:
+			pause = arrivalTime
+		}
+	}
+}
+
+func (p poller) getTask(ctx context.Context) (*pb.GetTaskResponse, error) {
+	select {
+	case p.client.inbox.looking <- struct{}{}:
+		defer func() { <-p.client.inbox.looking }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	return pb.NewBrokerClient(p.client).GetTask(ctx, &pb.GetTaskRequest{
+		TaskId:  p.task.Id,
+		Mailbox: p.task.To,
+		// The first publisher of a duplicate may have asked to keep the result.
+		IncludeResult: p.task.KeepResult || p.duplicate == DuplicateYes,
+	})
+}
+
+// ends are the states after which a task has no other result.
+var ends = map[pb.TaskState]bool{
+	pb.TaskState_TASK_STATE_SUCCEEDED: true,
+	pb.TaskState_TASK_STATE_FAILED:    true,
+	pb.TaskState_TASK_STATE_CANCELLED: true,
+	pb.TaskState_TASK_STATE_EXPIRED:   true,
+	pb.TaskState_TASK_STATE_DEAD:      true,
+	pb.TaskState_TASK_STATE_FINISHED:  true,
+}
+
+// whyMissing says why no result will come unless it is already on its way. It is empty while a result is to be expected.
+func (p poller) whyMissing(view *pb.TaskView, err error) string {
+	switch {
+	case status.Code(err) == codes.NotFound:
+		return "is lost: ask again"
+	// Nobody else can have asked for a generated ID.
+	case p.chosen && ends[view.GetState()]:
+		return "has ended, and its result was taken before: choose another ID"
+	}
+	return ""
+}
+
+// awaitFollowTurn waits for the next call in the budget of the followers, and returns false if ctx is done first.
+// Goroutines that wait on a channel are served in order, so each follower gets the same share.
+func (b *inbox) awaitFollowTurn(ctx context.Context) bool {
+	select {
+	case b.followTurn <- struct{}{}:
+		time.AfterFunc(followSpacing, func() { <-b.followTurn })
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// sleep returns false if ctx is done before the time is over.
+func sleep(ctx context.Context, duration time.Duration) bool {
+	select {
+	case <-time.After(duration):
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// progressMerger merges pushed and polled progress, so that no report is repeated or follows a newer one.
+type progressMerger struct {
+	latest *pb.Progress
+	// Whether the latest report has been seen only by polling.
+	polled bool
+}
+
+// accepts reports whether to pass a report on. Each source is in order, so timestamps only matter between the two.
+func (m *progressMerger) accepts(report *pb.Progress, polled bool) bool {
+	if m.latest != nil && polled != m.polled && report.UpdatedAtMs <= m.latest.UpdatedAtMs {
+		if sameReport(report, m.latest) {
+			// Later pushes are newer, even within the same millisecond.
+			m.polled = false
+		}
+		return false
+	}
+	m.latest, m.polled = report, polled
+	return true
+}
+
+func sameReport(a, b *pb.Progress) bool {
+	return b != nil && a.UpdatedAtMs == b.UpdatedAtMs && a.Percent == b.Percent && a.Message == b.Message &&
+		bytes.Equal(a.Payload, b.Payload)
+}

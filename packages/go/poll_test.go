@@ -1,0 +1,88 @@
+package agenthub
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "agenthub/agenthubv1"
+)
+
+func TestRequestFollowsItsTaskUnlessTheAckSaysCreated(t *testing.T) {
+	for name, duplicates := range map[string][]uint32{"duplicate": {0}, "unknown": nil} {
+		t.Run(name, func(t *testing.T) {
+			b, client := startScripted(t)
+			events := make(chan string, 10)
+			go func() {
+				defer close(events)
+				task := TaskInput{To: "a", ID: "kept", KeepResult: true}
+				if result, err := client.Request(t.Context(), task, func(p Progress) { events <- p.Message }); err == nil {
+					events <- string(result.Payload)
+				}
+			}()
+			b.acknowledge(&pb.PublishAck{Batch: b.nextPublish().Batch, Duplicates: duplicates})
+			for _, message := range []string{"one", "one", "two"} {
+				b.views <- &pb.GetTaskResponse{Task: &pb.TaskView{Progress: &pb.Progress{Message: message}}}
+			}
+			b.views <- &pb.GetTaskResponse{Result: &pb.Result{Outcome: pb.Outcome_OUTCOME_SUCCEEDED, Payload: []byte("done")}}
+			for _, want := range []string{"one", "two", "done", ""} {
+				if got := <-events; got != want {
+					t.Errorf("got %q, want %q", got, want)
+				}
+			}
+		})
+	}
+}
+
+func TestPushedAndPolledProgressIsReportedOnceAndInOrder(t *testing.T) {
+	// A report is its source (> pushed, ? polled), its millisecond and its name.
+	for reports, want := range map[string]string{
+		">1a ?1a >2b":     "ab",
+		"?1a >1a >2b":     "ab",
+		">1a >2b ?1a":     "ab",
+		"?3c >1a >2b >3c": "c",
+		"?1b >1a >1b >1c": "bc",
+		">1a >1b ?1a":     "ab",
+		">1a >1a":         "aa",
+		">5a >1b":         "ab",
+	} {
+		var merger progressMerger
+		got := ""
+		for report := range strings.FieldsSeq(reports) {
+			if merger.accepts(&pb.Progress{UpdatedAtMs: int64(report[1]), Message: report[2:]}, report[0] == '?') {
+				got += report[2:]
+			}
+		}
+		if got != want {
+			t.Errorf("%s: got %s, want %s", reports, got, want)
+		}
+	}
+}
+
+func TestFollowersShareTwoHundredCallsPerSecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newInbox(nil, "", quiet)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second-time.Millisecond)
+		defer cancel()
+		counts := make(chan int)
+		for range 100 {
+			go func() {
+				calls := 0
+				for b.awaitFollowTurn(ctx) {
+					calls++
+				}
+				counts <- calls
+			}()
+		}
+		var all []int
+		for range 100 {
+			all = append(all, <-counts)
+		}
+		if slices.Min(all) < 19 || slices.Max(all) > 22 {
+			t.Errorf("calls of each of 100 followers in ten seconds: %v", all)
+		}
+	})
+}

@@ -1,0 +1,119 @@
+package agenthub
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
+)
+
+// scriptedBroker lets a test read and write the frames of a session, in orders that a real broker produces only by chance.
+// It accepts sessions and attachments by itself.
+type scriptedBroker struct {
+	pb.UnimplementedBrokerServer
+	t        *testing.T
+	received chan *pb.ClientFrame
+	// A nil frame ends the connection.
+	outgoing chan *pb.ServerFrame
+	// The answers to GetTask. A call waits for the next one.
+	views chan *pb.GetTaskResponse
+}
+
+func startScripted(t *testing.T) (*scriptedBroker, *Client) {
+	t.Helper()
+	b := &scriptedBroker{
+		t:        t,
+		received: make(chan *pb.ClientFrame, 1000),
+		outgoing: make(chan *pb.ServerFrame),
+		views:    make(chan *pb.GetTaskResponse),
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer()
+	pb.RegisterBrokerServer(server, b)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	client := join(t, listener.Addr().String(), "scripted")
+	// Close would wait for answers that the script does not give.
+	t.Cleanup(client.cut)
+	return b, client
+}
+
+func (b *scriptedBroker) Connect(stream pb.Broker_ConnectServer) error {
+	ctx, replies := stream.Context(), make(chan *pb.ServerFrame, 1000)
+	go func() {
+		for frame, err := stream.Recv(); err == nil; frame, err = stream.Recv() {
+			reply := &pb.ServerFrame{Heartbeat: frame.Heartbeat}
+			if frame.Hello != nil {
+				limits := &pb.Limits{TaskBytes: 1 << 20, BatchTasks: 100, FrameBytes: 1 << 20}
+				reply.Welcome = &pb.Welcome{SessionId: "s", Resumed: frame.Hello.SessionId != "", Limits: limits}
+			}
+			for _, each := range frame.Attach {
+				reply.Attached = append(reply.Attached, &pb.Attached{Attachment: each.Attachment})
+			}
+			if proto.Size(reply) > 0 {
+				replies <- reply
+			}
+			b.received <- frame
+		}
+	}()
+	for {
+		var frame *pb.ServerFrame
+		select {
+		case frame = <-replies:
+		case frame = <-b.outgoing:
+		case <-ctx.Done():
+		}
+		if frame == nil {
+			return nil
+		}
+		if err := stream.Send(frame); err != nil {
+			return err
+		}
+	}
+}
+
+func (b *scriptedBroker) GetTask(ctx context.Context, _ *pb.GetTaskRequest) (*pb.GetTaskResponse, error) {
+	select {
+	case view := <-b.views:
+		return view, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// next skips frames until one matches.
+func (b *scriptedBroker) next(matches func(*pb.ClientFrame) bool) *pb.ClientFrame {
+	b.t.Helper()
+	for timeout := time.After(time.Minute); ; {
+		select {
+		case frame := <-b.received:
+			if matches(frame) {
+				return frame
+			}
+		case <-timeout:
+			b.t.Fatal("the expected frame did not arrive")
+		}
+	}
+}
+
+func (b *scriptedBroker) nextAttach() *pb.Attach {
+	b.t.Helper()
+	return b.next(func(frame *pb.ClientFrame) bool { return frame.Attach != nil }).Attach[0]
+}
+
+func (b *scriptedBroker) nextPublish() *pb.Publish {
+	b.t.Helper()
+	return b.next(func(frame *pb.ClientFrame) bool { return frame.Publish != nil }).Publish[0]
+}
+
+func (b *scriptedBroker) acknowledge(ack *pb.PublishAck) {
+	b.outgoing <- &pb.ServerFrame{PublishAck: []*pb.PublishAck{ack}}
+}
