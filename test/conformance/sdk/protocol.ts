@@ -1,0 +1,125 @@
+/**
+ * The protocol between the scenarios and the driver program of each SDK: one JSON object per line. A driver reads
+ * {@link Call}s from standard input, runs them concurrently, writes {@link Output} to standard output, and exits when
+ * its input ends. Drivers only translate to the public API of their SDK; all assertions are in the scenarios.
+ */
+
+/** An error for a handler to throw, built from the idioms of each language. */
+export interface ErrorSpec {
+  /**
+   * `quota` is the driver's own class `QuotaError`. `group` is an AggregateError, an ExceptionGroup or `errors.Join`.
+   * `cancellation` is what a cancelled sibling fails with.
+   */
+  readonly kind: 'quota' | 'permanent' | 'later' | 'group' | 'cancellation';
+  readonly message?: string;
+  /** The delay of `later`. */
+  readonly ms?: number;
+  readonly cause?: ErrorSpec;
+  readonly members?: readonly ErrorSpec[];
+}
+
+/**
+ * Values that JSON encoders tend to change. Each is placed at `items[1].score` of an object. `invalid-text` is the lone
+ * surrogate U+D800, or invalid UTF-8 in Go.
+ */
+export type BadValue = 'nan' | 'invalid-text' | 'cycle';
+
+/** One step of a handler. The payload of each task is a list of steps, and every worker has the same handler. */
+export type Step =
+  | { readonly do: 'progress'; readonly text: string }
+  /** Writes an event with this text. */
+  | { readonly do: 'emit'; readonly text: string }
+  /** Waits until the gate with this name is opened, even if the task is aborted. */
+  | { readonly do: 'awaitGate'; readonly text: string }
+  | { readonly do: 'awaitAbort' }
+  /** Goes on at once. When the gate with this name is opened, shortens the time limit of the attempt to 1 ms. */
+  | { readonly do: 'expireAtGate'; readonly text: string }
+  /** Requests sub-tasks concurrently, in the way that the SDK documents, and waits for all of them. */
+  | { readonly do: 'request'; readonly tasks: readonly TaskSpec[] }
+  | { readonly do: 'throw'; readonly error: ErrorSpec }
+  /** Throws or panics in a function named `explode`. */
+  | { readonly do: 'crash' }
+  | { readonly do: 'return'; readonly value: unknown }
+  | { readonly do: 'returnBadValue'; readonly badValue: BadValue };
+
+/** A task to publish or request. */
+export interface TaskSpec {
+  readonly mailbox: string;
+  readonly id?: string;
+  readonly steps?: readonly Step[];
+  /** Replaces the steps as the payload. */
+  readonly badValue?: BadValue;
+  readonly keepResult?: boolean;
+  readonly maxRunMs?: number;
+  readonly maxAttempts?: number;
+}
+
+/** How a requested task has ended. */
+export interface TaskEnd {
+  readonly outcome: string;
+  readonly executor: string;
+  readonly attempts: number;
+  readonly error: string;
+  /** The decoded result; null if there is none. */
+  readonly value: unknown;
+  /** The messages of the progress reports that arrived before the result. Each is also an event, `<agent>: <message>`. */
+  readonly progress: readonly string[];
+}
+
+/** What an SDK tells about a task. */
+export interface TaskSummary {
+  readonly id: string;
+  readonly state: string;
+  readonly executor: string;
+  readonly deadError: string;
+  readonly deadStack: string;
+}
+
+/** The operations of a driver, on the connection of {@link Call.agent}. */
+export interface Operations {
+  /** Returns when the broker has accepted the connection. An omitted address is left to the environment. */
+  connect(args: { readonly address?: string; readonly namespace?: string }): null;
+  close(args: object): null;
+  work(args: { readonly mailbox: string; readonly concurrency: number }): null;
+  /** Stops the worker of one mailbox, and returns when its handlers have finished. */
+  stop(args: { readonly mailbox: string }): null;
+  /** Returns whether the task was a duplicate; null means unknown. */
+  publish(args: { readonly task: TaskSpec }): boolean | null;
+  publishBatch(args: { readonly tasks: readonly TaskSpec[] }): (boolean | null)[];
+  request(args: { readonly task: TaskSpec }): TaskEnd;
+  /** Returns whether the task was cancelled. */
+  cancel(args: { readonly mailbox: string; readonly id: string }): boolean;
+  getTask(args: { readonly mailbox: string; readonly id: string }): TaskSummary | null;
+  listTasks(args: {
+    readonly mailbox: string;
+    readonly states: readonly ('queued' | 'dead')[];
+    readonly pageSize: number;
+  }): TaskSummary[];
+  /** Returns the agents that are attached to a mailbox. */
+  listAgents(args: { readonly mailbox: string }): string[];
+  openGate(args: { readonly name: string }): null;
+}
+
+/** A line to a driver. */
+export type Call = {
+  [Op in keyof Operations]: {
+    readonly call: number;
+    readonly agent: string;
+    readonly op: Op;
+    readonly args: Parameters<Operations[Op]>[0];
+  };
+}[keyof Operations];
+
+/** A line from a driver: the value or the error message of a call, or an event. */
+export interface Output {
+  readonly call?: number;
+  readonly value?: unknown;
+  readonly error?: string;
+  readonly event?: string;
+}
+
+/** Encodes a line. Escapes the Unicode line separators, at which `node:readline` would split it. */
+export function lineOf(message: object): string {
+  const json = JSON.stringify(message).replaceAll('\u2028', '\\u2028').replaceAll('\u2029', '\\u2029');
+  return `${json}\n`;
+}
