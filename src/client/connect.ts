@@ -99,6 +99,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Hub> {
   const { logger = warnings } = options;
   checkWait(options.connectTimeoutMs, 'connectTimeoutMs');
   checkWait(options.publishTimeoutMs, 'publishTimeoutMs');
+  // eslint-disable-next-line no-restricted-properties -- `connect` is the composition root of the SDK
   const { env = process.env, maxFrameBytes = 64 * MIB } = options;
   const { targets, token, namespace, tls } = withEnvironment(options, env);
   const transport = new GrpcTransport({ clock: systemClock, token, namespace, tls, maxFrameBytes });

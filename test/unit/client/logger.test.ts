@@ -29,7 +29,7 @@ test("the default logger escapes control characters in users' text, and keeps st
   const printed = jest.spyOn(console, 'error').mockReturnValue();
   const err = new Error('title\u001b]0;x\u0007', { cause: new Error('clear\u009b2J\r') });
   warnings.warn({ err, task: 'id\u001b[31m' }, 'a request waits: nobody works on a\u001b[2J\nb');
-  const output = format(...printed.mock.calls[0]!);
+  const output = format(...(printed.mock.calls[0] as unknown[]));
   printed.mockRestore();
   expect(output.replaceAll('\n', '')).not.toMatch(/\p{Cc}/u);
   expect(output).toContain('nobody works on a\\x1B[2J\\x0Ab');

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import { expect, jest, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/hub.ts';
 import { PROBE_MS } from '../../../src/client/start-gate.ts';
@@ -132,16 +133,18 @@ test('a slow listener does not let its backlog grow without bound', async () => 
 
 test('a worker whose handlers begin to block after an await goes back to running one at a time', async () => {
   const scene = new Scene();
-  let blockMs = 0;
-  const handler = jest.fn(() => sleep(scene.broker.clock, 50).then(() => scene.block(blockMs)));
+  const wakeUps: ((blockMs: number) => void)[] = [];
+  const handler = async (): Promise<void> =>
+    scene.block(await new Promise((resolve) => wakeUps.push(resolve)));
   await scene.attach((hub) => work(hub, handler));
-  scene.deliver(1);
-  await scene.broker.pass(1_000);
-  blockMs = 3_000;
   scene.deliver(2);
-  await scene.broker.pass(1_000);
-  handler.mockClear();
+  await scene.broker.pass(PROBE_MS);
+  // As I/O callbacks of one turn do, each drains the microtasks before the next one runs.
+  for (const wakeUp of wakeUps.splice(0)) {
+    wakeUp(3_000);
+    await setImmediate();
+  }
   scene.deliver(10);
-  await scene.broker.pass(40);
-  expect(handler).toHaveBeenCalledTimes(1);
+  await scene.broker.pass(PROBE_MS - 1);
+  expect(wakeUps).toHaveLength(1);
 });

@@ -1,6 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
 import { Body, fieldsOf } from '../../../src/client/messages.ts';
-import type { TaskInput } from '../../../src/client/messages.ts';
 import { encodePayload } from '../../../src/client/payload.ts';
 
 class Ping {}
@@ -94,7 +93,7 @@ test.each<[string, object]>([
   ['task.headers.a\ufffd', { headers: { 'a\ud83d': 'b' } }],
   ['task.contentType', { contentType: '\ud83d' }],
 ])('a task is refused if %s would not arrive as given: %j', (field, task) => {
-  expect(() => fieldsOf({ to: 'x', ...task } as TaskInput, 'id', '')).toThrow(
+  expect(() => fieldsOf({ to: 'x', ...task }, 'id', '')).toThrow(
     expect.objectContaining({ code: 'invalid', field }),
   );
 });
