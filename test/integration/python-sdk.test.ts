@@ -17,10 +17,11 @@ const { start } = brokers();
 async function pytestFailures({ path, env }: Python, part: string): Promise<string> {
   const broker = await start();
   const options = { env: { ...env, TEST_BROKER: `127.0.0.1:${broker.embedded.grpcPort}` } };
+  // A test that hangs ends the run with the stacks of all threads.
+  const watchdog = ['-o', 'faulthandler_timeout=180', '-o', 'faulthandler_exit_on_timeout=true'];
+  const args = ['-m', 'pytest', '--quiet', ...watchdog, `packages/python/tests/${part}`];
   return new Promise((resolve) => {
-    execFile(path, ['-m', 'pytest', '--quiet', `packages/python/tests/${part}`], options, (error, stdout) =>
-      resolve(error ? `${error.message}\n${stdout}` : ''),
-    );
+    execFile(path, args, options, (error, stdout) => resolve(error ? `${error.message}\n${stdout}` : ''));
   });
 }
 
