@@ -9,7 +9,7 @@ const INTRODUCTION = `# Metrics
 <!-- Written by tools/generate-metrics-docs.ts from src/obs/table.ts and operator/metric-table.ts; make generate writes it again. -->
 
 \`GET /metrics\` on the HTTP port (8080) answers in the text format of Prometheus. Histograms have the series
-\`_bucket\`, \`_sum\` and \`_count\`. The first 200 task types (\`metrics.taskTypes\`) have series of their own; later
+\`_bucket\`, \`_sum\` and \`_count\`; summaries have only quantiles. The first 200 task types (\`metrics.taskTypes\`) have series of their own; later
 ones share \`task_type="other"\`. No other label has values that clients choose, so a broker has a few hundred series
 and 24 more for each of those task types, however many agents there are.`;
 

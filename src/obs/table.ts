@@ -2,7 +2,7 @@
 export interface MetricSpec {
   /** Name in Prometheus. Totals end in `_total`; the unit comes last. */
   readonly name: string;
-  readonly type: 'counter' | 'gauge' | 'histogram';
+  readonly type: 'counter' | 'gauge' | 'histogram' | 'summary';
   readonly labels: readonly string[];
   readonly unit: string;
   readonly help: string;
@@ -629,7 +629,7 @@ export const METRICS = {
   },
   eventLoopDelay: {
     name: 'agenthub_event_loop_delay_seconds',
-    type: 'gauge',
+    type: 'summary',
     labels: ['quantile'],
     unit: 'seconds',
     help: 'How late timers ran in the last 10 s, or since the last scrape if that was earlier; quantile 1 is the maximum.',
