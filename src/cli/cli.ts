@@ -129,6 +129,7 @@ export class Cli {
     const { tokenFile, namespace } = client;
     const token =
       tokenFile === undefined ? client.token : read(tokenFile, 'the token', '--token-file', tokenIn);
+    if (token === '') this.warnOnce(`the token file ${tokenFile} is empty`);
     return { address: brokerTargets(loaded).join(','), token, namespace, tls: tlsOf(client) };
   }
 

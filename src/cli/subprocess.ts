@@ -104,7 +104,10 @@ export async function runCommand(
     const what = killedBy === null ? `ended with ${code}` : `was ended by ${killedBy}`;
     const message = `the command ${what}${complaint === '' ? '' : `: ${complaint.trim().toWellFormed()}`}`;
     if (code === BUSY) throw new RetryLater(BUSY_MS, message);
-    throw code === FOR_GOOD ? new PermanentError(message) : new Error(message);
+    const failure = code === FOR_GOOD ? new PermanentError(message) : new Error(message);
+    // The dead letter would show the stack trace of this function, which says nothing about the command.
+    failure.stack = '';
+    throw failure;
   } finally {
     running.delete(child);
     clearTimeout(killer);

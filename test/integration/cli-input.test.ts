@@ -132,6 +132,14 @@ describe('text input', () => {
     expect(await terminal(readFileSync(path)).run('auth', 'hash')).toEqual({ ...clean, code: 0 });
   });
 
+  test('an empty token file is named as the cause of a refusal', async () => {
+    const said = await cli('task', 'list', '--token-file', file('empty', '\n'));
+    expect(said).toMatchObject({
+      code: 6,
+      stderr: expect.stringMatching(/^warning: the token file .* is empty\n/),
+    });
+  });
+
   test('a token file with a second line is refused without printing the token', async () => {
     const { code, stderr } = await cli('task', 'list', '--token-file', file('tokens', `${TOKEN}\nmine\n`));
     expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining('only the token') });
@@ -285,6 +293,15 @@ describe('duplicates and failures', () => {
         deadStack: expect.stringContaining('parseInvoice'),
       });
     }
+  });
+
+  test('the dead letter of a failed command has its standard error, and no stack trace of the CLI', async () => {
+    const worked = cli('work', 'failing', '--exec', 'echo no input >&2; exit 65', '--limit', '1');
+    await expect(hub.request({ to: 'failing', id: 'f1' })).rejects.toThrow('no input');
+    await worked;
+    const { stdout } = await cli('dead', 'show', 'failing', 'f1');
+    expect(stdout).toMatch(/^error +the command ended with 65: no input$/m);
+    expect(stdout).not.toMatch(/^stack/m);
   });
 
   test('work --exec starts the next task only when all processes of a cancelled command have exited', async () => {

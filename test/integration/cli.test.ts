@@ -1151,7 +1151,7 @@ describe('errors', () => {
     ['a timeout without --wait', ['task', 'publish', 'a', 'b', '--timeout', '1s'], /--wait/],
     ['lines and a payload', ['task', 'publish', 'a', 'b', '--lines'], /--lines/],
     ['an address that is none', ['task', 'list', '--broker', 'a:b:c'], /--broker/],
-    ['a port that is none', ['task', 'list', '--broker', 'a:99999'], /client.port: .*\(flag --broker\)/],
+    ['a port that is none', ['task', 'list', '--broker', 'a:99999'], /--broker must be a host and a port/],
     ['a token that can not be', ['task', 'list', '--token', 'wrong'], /client.token: .*\(flag --token\)/],
     ['authorities that are not there', ['task', 'list', '--ca-file', '/nowhere/ca.pem'], /can't be read/],
     [
