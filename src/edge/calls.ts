@@ -20,6 +20,7 @@ import { statusOf } from './faults.ts';
 import type { Actor, Audit } from './audit.ts';
 import type { Credentials, Lock } from './auth.ts';
 import { addressOfPeer } from './auth.ts';
+import { isProxied } from './local-caller.ts';
 
 /** How many principals' rights are cached. */
 const REMEMBERED = 10_000;
@@ -239,7 +240,7 @@ function credentialsOf(caller: Caller): Credentials {
   const { metadata } = caller;
   const [authorization] = metadata.get('authorization');
   // A proxy on this machine speaks for other clients, who must not be trusted like local ones.
-  const direct = metadata.get('x-forwarded-for').length + metadata.get('forwarded').length === 0;
+  const direct = !isProxied((name) => metadata.get(name).length > 0);
   return {
     authorization: typeof authorization === 'string' ? authorization : undefined,
     address: direct ? addressOfPeer(caller.getPeer()) : undefined,

@@ -61,5 +61,5 @@ test("a caller from the address of Istio's sidecar is unauthenticated on both po
 });
 
 test.each(PROXIED)('a caller from 127.0.0.1 with the proxy header %j is unauthenticated', async (headers) => {
-  expect(await httpStatus(LOCAL, headers)).toBe(401);
+  expect([await httpStatus(LOCAL, headers), await grpcStatus(LOCAL, headers)]).toEqual([401, 16]);
 });
