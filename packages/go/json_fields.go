@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	errUnexported = errors.New("is an unexported field, which JSON would drop: export it, or tag it `json:\"-\"`")
+	errUnexported = errors.New("is an unexported field of a struct without exported ones, which JSON would write as {}: export it, or tag it `json:\"-\"`")
 	errAmbiguous  = errors.New("is the name of several fields, which JSON would drop: give them different json tags")
 
 	protoMessageType = reflect.TypeFor[proto.Message]()
@@ -70,6 +70,10 @@ func jsonFieldsOf(owner reflect.Type) []jsonField {
 		if !hidden {
 			visible = append(visible, field)
 		}
+	}
+	// Beside exported fields, an unexported one is private on purpose. Without any, the whole value would become {}.
+	if slices.ContainsFunc(visible, func(field jsonField) bool { return field.dropped == nil }) {
+		visible = slices.DeleteFunc(visible, func(field jsonField) bool { return field.dropped == errUnexported })
 	}
 	jsonFields.Store(owner, visible)
 	return visible

@@ -53,7 +53,7 @@ func TestValuesThatJSONWouldChangeAreRefusedWithTheirPath(t *testing.T) {
 		"payload.sum is a big.Int":                object{"sum": *big.NewInt(1)},
 		"payload.raw is not JSON-serializable":    object{"raw": json.RawMessage("{")},
 		"payload.n is not JSON-serializable":      object{"n": json.Number("one")},
-		"payload[0].score is an unexported field": []struct{ Rank, score int }{{1, 2}},
+		"payload[0].score is an unexported field": []struct{ rank, score int }{{0, 2}},
 		"payload.Name is the name of several fields": struct {
 			named
 			titled
@@ -91,7 +91,8 @@ func TestValuesWithoutLossAreEncodedLikeJSONMarshal(t *testing.T) {
 		"integer and text keys":  []any{map[int]int{1: 1}, map[caseless]int{{"A"}: 1, {"b"}: 2}},
 		"nil values":             []any{nil, (*named)(nil), (*time.Time)(nil), object(nil), struct{ *named }{}},
 		"shared pointer":         []*named{shared, shared},
-		"empty unexported field": struct{ Rank, score int }{Rank: 1},
+		"empty unexported field": struct{ score int }{},
+		"private field":          struct{ Rank, cache int }{1, 2},
 		"unexported callback":    struct{ done func() }{func() {}},
 		"lock":                   locked,
 		"protobuf message":       message,
