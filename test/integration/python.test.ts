@@ -18,6 +18,9 @@ import { until } from '../support/inbox.ts';
 import { preparePython } from '../support/python.ts';
 import { replacedFile } from '../support/replaced-file.ts';
 
+/** The time limit of tests that download packages or a model. */
+const DOWNLOAD_MS = 300_000;
+
 const python = await preparePython();
 const { start } = brokers();
 
@@ -48,25 +51,30 @@ describe('agents in Python', () => {
     }
   });
 
-  test('can import the package from its wheel, which has the version of the broker, and do what the README shows', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'agenthub-wheel-'));
-    const build = ['-m', 'pip', 'wheel', '--quiet', '--no-deps', '--wheel-dir', folder, 'packages/python'];
-    await promisify(execFile)(python.path, build);
-    const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
-    const [wheel = ''] = readdirSync(folder);
-    expect(wheel).toBe(`agenthub_broker_client-${version}-py3-none-any.whl`);
+  test(
+    'can import the package from its wheel, which has the version of the broker, and do what the README shows',
+    async () => {
+      const folder = mkdtempSync(join(tmpdir(), 'agenthub-wheel-'));
+      const build = ['-m', 'pip', 'wheel', '--quiet', '--no-deps', '--wheel-dir', folder, 'packages/python'];
+      await promisify(execFile)(python.path, build);
+      const { version } = JSON.parse(readFileSync('package.json', 'utf8')) as { version: string };
+      const [wheel = ''] = readdirSync(folder);
+      expect(wheel).toBe(`agenthub_broker_client-${version}-py3-none-any.whl`);
+      expect(readFileSync(join(folder, wheel), 'latin1')).toContain('.dist-info/licenses/LICENSE');
 
-    const address = `localhost:${(await start()).embedded.grpcPort}`;
-    const hub = await connect({ address, agent: 'reader' });
-    await hub.work({ capability: 'summarize' }, (task) => ({ summary: task.text().split('. ')[0] }));
-    const [, example = ''] = /^```python\n([\s\S]*?)^```/m.exec(readFileSync('README.md', 'utf8')) ?? [];
-    // Found before what is installed.
-    const found = `import sys; sys.path.insert(0, "${join(folder, wheel)}")\n`;
-    const { stdout } = await python.evaluate(found + example.replace('localhost:50051', address));
-    expect(stdout).toBe("{'summary': 'Agents send each other tasks.'}\n");
-    await hub.close();
-    rmSync(folder, { recursive: true });
-  }, 60_000);
+      const address = `localhost:${(await start()).embedded.grpcPort}`;
+      const hub = await connect({ address, agent: 'reader' });
+      await hub.work({ capability: 'summarize' }, (task) => ({ summary: task.text().split('. ')[0] }));
+      const [, example = ''] = /^```python\n([\s\S]*?)^```/m.exec(readFileSync('README.md', 'utf8')) ?? [];
+      // Found before what is installed.
+      const found = `import sys; sys.path.insert(0, "${join(folder, wheel)}")\n`;
+      const { stdout } = await python.evaluate(found + example.replace('localhost:50051', address));
+      expect(stdout).toBe("{'summary': 'Agents send each other tasks.'}\n");
+      await hub.close();
+      rmSync(folder, { recursive: true });
+    },
+    DOWNLOAD_MS,
+  );
 
   test('keep their tasks through cut connections, publish once, hear of a cancel, and fail what they can not do', async () => {
     const { grpcPort } = (await start()).embedded;
@@ -1152,17 +1160,24 @@ hub.wait()
     });
   });
 
-  test('with a neural network find an answer that uses other words', async () => {
-    await python.evaluate('import embedder as e; e.hf_hub_download(e.MODEL, "onnx/model_quantized.onnx")');
-    const folder = mkdtempSync(join(tmpdir(), 'agenthub-texts-'));
-    writeFileSync(join(folder, 'cat.txt'), 'Our cat sleeps on the sofa most of the day, and hunts at night.');
-    writeFileSync(
-      join(folder, 'flat.txt'),
-      'The landlord has the stairs swept once a week, at his own expense.',
-    );
-    const args = ['examples/ask.ts', python.path, 'Who pays for the cleaning?', folder];
-    const { stdout } = await promisify(execFile)(process.execPath, args);
-    expect(stdout).toMatch(/Who pays for the cleaning\?\n\nflat\.txt \(0\.\d\d\): The landlord/);
-    rmSync(folder, { recursive: true });
-  });
+  test(
+    'with a neural network find an answer that uses other words',
+    async () => {
+      await python.evaluate('import embedder as e; e.hf_hub_download(e.MODEL, "onnx/model_quantized.onnx")');
+      const folder = mkdtempSync(join(tmpdir(), 'agenthub-texts-'));
+      writeFileSync(
+        join(folder, 'cat.txt'),
+        'Our cat sleeps on the sofa most of the day, and hunts at night.',
+      );
+      writeFileSync(
+        join(folder, 'flat.txt'),
+        'The landlord has the stairs swept once a week, at his own expense.',
+      );
+      const args = ['examples/ask.ts', python.path, 'Who pays for the cleaning?', folder];
+      const { stdout } = await promisify(execFile)(process.execPath, args);
+      expect(stdout).toMatch(/Who pays for the cleaning\?\n\nflat\.txt \(0\.\d\d\): The landlord/);
+      rmSync(folder, { recursive: true });
+    },
+    DOWNLOAD_MS,
+  );
 });
