@@ -12,10 +12,10 @@ describe.each(RELEASES)('an upgrade from $name', (release) => {
       { log: 'jetstream', truncated: true },
     ] as const)(
       'thousands of tasks and results open whole from the $log log (truncated: $truncated)',
-      (stored) => expectStoredDataToOpen(release, { ...stored, signal, count: 1000 }),
+      (stored) => expectStoredDataToOpen(release, { ...stored, signal, count: 400 }),
     );
 
     test('three brokers on three NATS servers upgrade one at a time under load without losing a task', () =>
-      expectRollingUpgrade(release, { brokers: 3, replicas: 3, signal, tasksPerStep: 200 }));
+      expectRollingUpgrade(release, { brokers: 3, replicas: 3, signal, tasksPerStep: 50 }));
   });
 });

@@ -4,6 +4,7 @@ import { Admin } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
 import { freePort } from '../support/nats-server.ts';
 import { unwhole } from '../support/whole.ts';
+import { poll } from './polling.ts';
 import { Sandbox } from './sandbox.ts';
 import type { Version } from './versions.ts';
 import { CURRENT } from './versions.ts';
@@ -44,7 +45,7 @@ export async function expectRollingUpgrade(release: Version, upgrade: UpgradeCas
   backlogResults.catch(() => {}); // Awaited below, unless the test fails first.
   const load = await startLoad(requester, worker);
   const runStep = async (): Promise<void> => {
-    await until(async () => (await owners(requester)).size === upgrade.brokers);
+    await poll(async () => (await owners(requester)).size === upgrade.brokers);
     await load.complete(upgrade.tasksPerStep);
   };
 
@@ -58,12 +59,12 @@ export async function expectRollingUpgrade(release: Version, upgrade: UpgradeCas
   await load.stop();
   for (const { to } of backlog) await worker.work(to, (task) => task.text());
   expect((await backlogResults).map((result) => result.text())).toEqual(MAILBOXES);
-  await until(async () => (await unwhole(requester)).length === 0);
+  await poll(async () => (await unwhole(requester)).length === 0);
 }
 
-/** The brokers that own a shard. Empty while the cluster can't be asked. */
+/** The brokers that own a shard. */
 async function owners(hub: Hub): Promise<Set<string>> {
-  const { shards } = await hub.call(Admin.method.listShards, {}).catch(() => ({ shards: [] }));
+  const { shards } = await hub.call(Admin.method.listShards, {});
   return new Set(shards.map(({ owner }) => owner).filter((owner) => owner !== ''));
 }
 

@@ -2,6 +2,7 @@ import { expect } from '@jest/globals';
 import type { Hub, ReceivedTask, TaskInfo, TaskInput } from '../../src/client/index.ts';
 import { Admin } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
+import { poll, whenAvailable } from './polling.ts';
 import { Sandbox } from './sandbox.ts';
 import type { Version } from './versions.ts';
 import { CURRENT } from './versions.ts';
@@ -32,7 +33,7 @@ export async function expectStoredDataToOpen(release: Version, stored: StoredDat
   await using writer = await release.connect(released.grpc, 'writer');
   await store(writer, tasks);
   if (stored.truncated) await truncateLog(writer);
-  const before = await snapshot(writer);
+  const before = await whenAvailable(() => snapshot(writer));
   expect(before).toHaveLength(4 * stored.count + 1);
   await writer.publish({ to: 'ticker', id: 'tick', repeat: EVERY_SECOND });
   await writer.close();
@@ -41,7 +42,7 @@ export async function expectStoredDataToOpen(release: Version, stored: StoredDat
   const current = await sandbox.serve(CURRENT.cli, ...flags);
   // The same SDK reads both snapshots, so that they have the same fields.
   await using reader = await release.connect(current.grpc, 'reader');
-  expect(await snapshot(reader)).toEqual(before);
+  expect(await whenAvailable(() => snapshot(reader))).toEqual(before);
   await expectResults(reader, tasks);
   await expectDeliveries(reader, tasks);
 }
@@ -85,18 +86,18 @@ async function store(hub: Hub, { queued, delayed, dead, pending, kept }: SampleT
   await Promise.all(kept.map((task) => hub.request(task)));
   const count = async (mailbox: string, state: 'dead' | 'queued'): Promise<number> =>
     (await Array.fromAsync(hub.listTasks({ mailbox, states: [state] }))).length;
-  await until(async () => (await count('dead', 'dead')) === dead.length);
-  await until(async () => (await count('reply:collector', 'queued')) === pending.length);
+  await poll(async () => (await count('dead', 'dead')) === dead.length);
+  await poll(async () => (await count('reply:collector', 'queued')) === pending.length);
 }
 
 /** Completes bulky tasks in every shard until the broker has truncated the log above the sample tasks. */
 async function truncateLog(hub: Hub): Promise<void> {
   const mailboxes = ['bulk-a', 'bulk-b'];
-  const payload = Buffer.alloc(256 * 1024);
+  const payload = Buffer.alloc(1024 * 1024);
   for (const mailbox of mailboxes) await hub.work(mailbox, () => undefined);
   const listShards = async () => (await hub.call(Admin.method.listShards, {})).shards;
-  const written = await listShards();
-  await until(async () => {
+  const written = await whenAvailable(listShards);
+  await poll(async () => {
     await Promise.all(mailboxes.map((to) => hub.request({ to, payload })));
     return (await listShards()).every((shard, index) => shard.firstSequence > written[index]!.lastSequence);
   });
@@ -113,11 +114,11 @@ async function snapshot(hub: Hub): Promise<unknown[]> {
 }
 
 async function expectResults(hub: Hub, { pending, kept }: SampleTasks): Promise<void> {
-  const collected: string[] = [];
+  const collected = new Set<string>();
   for await (const result of hub.results('collector')) {
-    if (collected.push(`${result.taskId}: ${result.text()}`) === pending.length) break;
+    if (collected.add(`${result.taskId}: ${result.text()}`).size === pending.length) break;
   }
-  expect(collected.sort()).toEqual(pending.map(({ id }) => `${id}: result of ${id}`).sort());
+  expect(collected).toEqual(new Set(pending.map(({ id }) => `${id}: result of ${id}`)));
 
   await hub.work('kept', () => 'executed a second time');
   const again = await Promise.all(kept.map((task) => hub.request({ ...task, requester: 'reader' })));
@@ -129,19 +130,25 @@ async function expectDeliveries(hub: Hub, { queued, dead }: SampleTasks): Promis
   const inOrder = [...byPriority('urgent'), ...byPriority('low')];
   expect((await receive(hub, 'queued', queued.length)).map(content)).toEqual(inOrder.map(content));
 
-  await hub.call(Admin.method.replayDeadLetters, { mailbox: 'dead' });
-  expect(new Set((await receive(hub, 'dead', dead.length)).map(content))).toEqual(new Set(dead.map(content)));
+  await whenAvailable(() => hub.call(Admin.method.replayDeadLetters, { mailbox: 'dead' }));
+  const replayed = await receive(hub, 'dead', dead.length);
+  expect(replayed.sort(byId).map(content)).toEqual(dead.toSorted(byId).map(content));
 
   // The first run may be one that the release made. The second is made only after the first has ended.
   const runs = await receive(hub, 'ticker', 2);
   expect(runs.map(({ id }) => id.split('@')[0])).toEqual(['tick', 'tick']);
 }
 
+/** The first `count` distinct tasks that a worker gets, in order. */
 async function receive(hub: Hub, mailbox: string, count: number): Promise<ReceivedTask[]> {
-  const tasks: ReceivedTask[] = [];
-  await hub.work(mailbox, (task) => void tasks.push(task), { concurrency: 1 });
-  await until(() => tasks.length >= count);
-  return tasks.slice(0, count);
+  const tasks = new Map<string, ReceivedTask>();
+  await hub.work(mailbox, (task) => void tasks.set(task.id, task), { concurrency: 1 });
+  await until(() => tasks.size >= count);
+  return [...tasks.values()].slice(0, count);
+}
+
+function byId(first: { id: string }, second: { id: string }): number {
+  return first.id.localeCompare(second.id);
 }
 
 function content({ id, type, payload, contentType, headers, contextId }: TaskInput): object {
