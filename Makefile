@@ -14,12 +14,12 @@ CODE := $(wildcard src operator test examples tools)
 LINT := tools/lint/node_modules/.bin
 CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
-PYTHON_CODE := packages/python examples/python test/support test/release/python
+PYTHON_CODE := packages/python examples/python test
 PYTHON_RULES := packages/python/pyproject.toml
 GO_MODULES := packages/go test/bench/load/go
-# It has no module of its own, because the tests build it against each release.
-GO_RELEASE_PROGRAM := test/release/go/main.go
-GO_CODE := $(GO_MODULES) $(GO_RELEASE_PROGRAM)
+# Programs without a module of their own, which the tests build in the module of the SDK.
+GO_PROGRAMS := test/conformance/sdk/go/main.go test/release/go/main.go
+GO_CODE := $(GO_MODULES) $(GO_PROGRAMS) tools/kube
 RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RULES)
 JEST := node --experimental-vm-modules --disable-warning=ExperimentalWarning node_modules/jest/bin/jest.js
 
@@ -200,13 +200,13 @@ python: .tools/python/linters
 	@$(RUFF) check --quiet $(PYTHON_CODE)
 	@$(RUFF) format --quiet --check $(PYTHON_CODE)
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy --config-file $(PYTHON_RULES) \
-	  packages/python/agenthub examples/python
+	  packages/python/agenthub examples/python test/conformance/sdk/python test/release/python
 
 go:
 	@echo '· go: gofmt, go vet (make format fixes some of it)'
 	@unformatted="$$(gofmt -l $(GO_CODE))"; if [ -n "$$unformatted" ]; then echo "$$unformatted"; exit 1; fi
 	@for module in $(GO_MODULES); do go -C $$module vet ./...; done
-	@go -C packages/go vet $(CURDIR)/$(GO_RELEASE_PROGRAM)
+	@for program in $(GO_PROGRAMS); do go -C packages/go vet $(CURDIR)/$$program; done
 
 # Every tools/generate-*.ts writes its files below the folder that is its argument.
 define write-generated
