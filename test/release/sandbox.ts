@@ -51,7 +51,7 @@ export class Sandbox implements AsyncDisposable {
   /** Like {@link run}, with another working directory. */
   async runIn(cwd: string, file: string, ...args: string[]): Promise<string> {
     const running = promisify(execFile)(file, args, { cwd, env: ENV, maxBuffer: Infinity });
-    this.track(running.child);
+    void this.track(running.child);
     const { stdout } = await running.catch((error: Error & { stdout: string }) => {
       throw new Error(`${error.message}${error.stdout}`);
     });
@@ -60,7 +60,7 @@ export class Sandbox implements AsyncDisposable {
 
   /** Starts a program that runs until disposal. */
   start(file: string, ...args: string[]): void {
-    this.track(spawn(file, args, { cwd: this.dir, env: ENV, stdio: 'ignore' }));
+    void this.track(spawn(file, args, { cwd: this.dir, env: ENV, stdio: 'ignore' }));
   }
 
   /** Starts a broker with the command line `cli`, by default on free ports, and waits until it is ready. */
@@ -96,6 +96,7 @@ export class Sandbox implements AsyncDisposable {
     rmSync(this.dir, { recursive: true, force: true });
   }
 
+  /** Registers a process for disposal. Resolves when it has ended. */
   private track(child: ChildProcess): Promise<unknown[]> {
     const closed = new Promise<unknown[]>((resolve) => child.once('close', () => resolve([])));
     this.children.push({ child, closed });

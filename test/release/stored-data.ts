@@ -51,7 +51,7 @@ type SampleTasks = ReturnType<typeof sampleTasks>;
 
 /** Tasks that set every stored field. Each kind has the mailbox of its name. */
 function sampleTasks(count: number) {
-  const many = (to: string, fields: TaskInput = {}) =>
+  const many = (to: string, fields: Omit<TaskInput, 'id'> = {}) =>
     Array.from({ length: count }, (_, index) => ({
       to,
       id: `${to}-${index}`,
