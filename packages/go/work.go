@@ -175,8 +175,10 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	// The broker gives us no more than there are places, but takes a task back before its handler has returned.
 	select {
 	case w.places <- struct{}{}:
-	case <-ctx.Done():
-		return
+	default:
+		if !w.awaitPlace(ctx, held) {
+			return
+		}
 	}
 	leave := sync.OnceFunc(func() { <-w.places })
 	defer leave()
@@ -199,6 +201,20 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	settlement, err = w.handle(ctx, delivery, &job{session: s, lease: held, log: log})
 	if err != nil && ctx.Err() == nil {
 		log.Warn("a task has failed", "error", err)
+	}
+}
+
+// awaitPlace waits for an aborted handler to free its place, and reports whether one did before ctx ended. The wait does
+// not use up the task's time limit.
+func (w *worker) awaitPlace(ctx context.Context, held *lease) bool {
+	s := w.client.session
+	s.extend(held, 2*w.heedTime)
+	select {
+	case w.places <- struct{}{}:
+		s.extend(held, 0)
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 

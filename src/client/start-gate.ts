@@ -13,10 +13,11 @@ export const PROBE_MS = 200;
  * moment. For as long as probes block the event loop, every call is a probe.
  */
 export class StartGate {
+  /** Whether a probe is running, so that no other handler may start. */
+  isProbing = false;
   private readonly pacer: Pacer;
   private readonly clock: Clock;
   private readonly retry: () => void;
-  private isProbing = false;
   /** {@link Pacer.blockedTurns} when a probe last ended in time. */
   private passedAt: number | undefined;
 

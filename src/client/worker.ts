@@ -100,6 +100,8 @@ interface Sizes {
 
 /** How long an aborted handler may take to end before the next task starts in its place. */
 const HEED_MS = 10_000;
+/** The time limit of a task while it is deferred. It gets its own limit when it starts. */
+const DEFERRED_MS = 24 * 3_600_000;
 
 /** Derives window and concurrency from the options. @throws HubError `invalid`, naming the invalid option. */
 export function sizesOf({ concurrency, window }: WorkOptions): Sizes {
@@ -137,8 +139,12 @@ export class TaskWorker implements Worker, Receiver {
   private readonly prefetch: Prefetch | undefined;
   private readonly queue: Delivery[] = [];
   private readonly gate: StartGate;
+  /** Queued tasks that wait for an aborted handler or a probe. That wait must not use up their time limits. */
+  private readonly deferred = new WeakSet<Delivery>();
   /** Number of tasks started so far. */
   private begun = 0;
+  /** Number of aborted handlers that still have their slots. */
+  private abortedJobs = 0;
   /** Set while prefetched tasks wait. */
   private stall: Timer | undefined;
   private readonly jobs = new ChurnMap<Delivery, Job>();
@@ -183,6 +189,8 @@ export class TaskWorker implements Worker, Receiver {
   deliver(deliveries: Delivery[]): void {
     for (const delivery of deliveries) this.queue.push(delivery);
     this.pump();
+    const waitsForAborted = this.abortedJobs > 0 && this.jobs.size >= this.concurrency;
+    if (waitsForAborted || this.gate.isProbing) this.deferQueued();
     if (this.prefetch?.isAhead === true) this.watch(this.prefetch);
   }
 
@@ -190,7 +198,10 @@ export class TaskWorker implements Worker, Receiver {
     const job = this.jobs.get(delivery);
     if (job !== undefined) {
       job.abort(new HubError('cancelled', reason));
+      if (job.patience !== undefined) return;
       job.patience = this.clock.after(HEED_MS, () => this.abandon(delivery, reason));
+      this.abortedJobs++;
+      this.deferQueued();
       return;
     }
     const place = this.queue.indexOf(delivery);
@@ -242,6 +253,14 @@ export class TaskWorker implements Worker, Receiver {
     while (queue.length > 0 && jobs.size < this.concurrency && gate.admit()) this.begin(queue.shift()!);
   }
 
+  private deferQueued(): void {
+    for (const delivery of this.queue) {
+      if (this.deferred.has(delivery)) continue;
+      this.deferred.add(delivery);
+      this.session.notes.extend(delivery, DEFERRED_MS);
+    }
+  }
+
   /** Hands prefetched tasks back when the handlers become slow. */
   private watch(prefetch: Prefetch): void {
     if (this.queue.length === 0 || this.stall !== undefined) return;
@@ -262,6 +281,7 @@ export class TaskWorker implements Worker, Receiver {
 
   private begin(delivery: Delivery): void {
     this.begun++;
+    if (this.deferred.delete(delivery)) this.session.notes.extend(delivery, 0);
     const job = new Job(this.session, delivery);
     this.jobs.set(delivery, job);
     let value: unknown;
@@ -337,6 +357,7 @@ export class TaskWorker implements Worker, Receiver {
 
   private done(delivery: Delivery): void {
     const job = this.jobs.get(delivery);
+    if (job?.patience !== undefined) this.abortedJobs--;
     job?.patience?.cancel();
     job?.processing?.end();
     this.jobs.delete(delivery);

@@ -201,6 +201,23 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
       ]);
     });
 
+    test('does not use up the time limit of the task that waits for its slot', async () => {
+      const single = own('single');
+      await worker.work({ mailbox: single, concurrency: 1 });
+      const abort = await publishAbortable(single, [awaitAbort, emit(own('aborted')), awaitGate(single)]);
+      await abort();
+      await driver.event(own('aborted'));
+      // The task in `mailbox` starts later with the same limit, so the limit of `next` has passed when it is dead.
+      const limited = { id: 'next', maxRunMs: 1500, maxAttempts: 1, steps: [emit(own('next')), awaitAbort] };
+      await requester.publish({ task: { ...limited, mailbox: single } });
+      await requester.publish({ task: { ...limited, mailbox, steps: [awaitAbort] } });
+      await viewWhen({ mailbox, id: 'next' }, ({ state }) => state === TaskState.DEAD);
+      await worker.openGate({ name: single });
+      await driver.event(own('next'));
+      // Its own limit applies again once it has started.
+      await viewWhen({ mailbox: single, id: 'next' }, ({ state }) => state === TaskState.DEAD);
+    });
+
     test('keeps its slot in a throttle until it returns, and no longer', async () => {
       // The grace time of `control` ends first. So only a release can start the next task of `target` before that one.
       const [control, target] = [own('throttled-control'), own('throttled-target')];

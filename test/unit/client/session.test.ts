@@ -1244,7 +1244,9 @@ describe('a worker', () => {
     await broker.pass(PROBE_MS);
     const most = 0xffff_ffff;
     const extended = broker.link.frames.flatMap(({ extend }) => extend.map(({ runMs }) => runMs));
-    expect(extended).toEqual([most, most, 0, 0]);
+    // The first handler is a probe, so the time limits of the other seven tasks are deferred until they start.
+    const deferred = Array.from({ length: 7 }, () => 24 * 3_600_000);
+    expect(extended).toEqual([most, ...deferred, most, 0, 0]);
     const retried = broker.link.settlements.map(({ verdict }) => verdict.value);
     expect(retried).toMatchObject([most, most, 1_000, 1_000].map((afterMs) => ({ afterMs })));
   });
