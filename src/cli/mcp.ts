@@ -4,7 +4,7 @@ import { z } from 'zod';
 import type { Hub, TaskProgress, TaskQuery } from '../client/index.ts';
 import { within } from '../client/within.ts';
 import type { Clock } from '../std/clock.ts';
-import { toHubError } from '../std/errors.ts';
+import { HubError, toHubError } from '../std/errors.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { span } from './format.ts';
 import { contentOf, text } from './mcp-content.ts';
@@ -140,7 +140,13 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
     },
     async ({ agent, task, task_id: id, cron, time_zone: timeZone }) => {
       const hub = await connection();
-      await hub.publish({ to: agent, id, payload: task, repeat: { cron, timeZone } });
+      const { duplicate } = await hub.publish({ to: agent, id, payload: task, repeat: { cron, timeZone } });
+      // An unchanged schedule is a duplicate, too, and goes on.
+      if (duplicate === true && (await hub.getTask({ mailbox: agent, id }))?.repeat === undefined)
+        throw new HubError(
+          'conflict',
+          `nothing was scheduled: the task_id ${id} is already used; choose another`,
+        );
       return text(`Task ${id} repeats. list_tasks says when it is next, and cancel_task ends it.`);
     },
   );

@@ -120,6 +120,14 @@ test('a model lets a task repeat, and ends it, also after the application was re
   await other.close();
 });
 
+test('repeat_task accepts the same schedule twice, but not the id of an ordinary task', async () => {
+  const task = { agent: 'crier', task: 'the news', cron: '0 7 1 1 *', time_zone: 'UTC' };
+  await call('repeat_task', { ...task, task_id: 'yearly' });
+  expect(await call('repeat_task', { ...task, task_id: 'yearly' })).toMatch(/^Task yearly repeats/);
+  await hub.publish({ to: 'crier', id: 'taken' });
+  expect(await call('repeat_task', { ...task, task_id: 'taken' })).toMatch(/^error: nothing was scheduled/);
+});
+
 test('a result that takes long is fetched later, as often as needed', async () => {
   const gate = Promise.withResolvers<string>();
   await hub.work('sleepy', (_task, context) => {

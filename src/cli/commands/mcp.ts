@@ -72,8 +72,7 @@ class LazyConnection implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    // An attempt in progress does not delay the exit.
-    this.attempt?.then((hub) => hub.close()).catch(() => {});
-    await this.hub?.close();
+    const hub = (await this.attempt?.catch(() => undefined)) ?? this.hub;
+    await hub?.close();
   }
 }
