@@ -10,7 +10,7 @@ import type { ErrorCode } from '../std/errors.ts';
 import type { Logger, LogLevel, LogThreshold } from '../std/logger.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
 import { textIn } from '../std/text.ts';
-import { writeCapacity } from '../wire/capacity.ts';
+import { withoutMailboxNames, writeCapacity } from '../wire/capacity.ts';
 import type { Capacity } from '../wire/capacity.ts';
 import { readPlacement } from '../wire/cluster-documents.ts';
 import { writePlacementDocument } from '../wire/placement-document.ts';
@@ -102,7 +102,11 @@ interface Resource {
   readonly scope: Scope;
   /** The right required by methods that change something, if it is a different one. */
   readonly changes?: Scope;
-  readonly methods: Readonly<Record<string, (body: Buffer) => Answer | Promise<Answer>>>;
+  /** Whether callers who have the right get a fuller answer, even while the resource is public. */
+  readonly hasPrivateParts?: boolean;
+  readonly methods: Readonly<
+    Record<string, (body: Buffer, isAuthorized: boolean) => Answer | Promise<Answer>>
+  >;
 }
 
 const MAX_HEADER_BYTES = 16 * 1024;
@@ -223,19 +227,32 @@ export class HttpEdge {
       return refusal(405, 'unimplemented', `use ${allow.join(', ')}`, { allow: allow.join(', ') });
     }
     const needed = method === 'GET' ? scope : changes;
-    const admission = await this.#admit(request, needed, `${method} ${path}`);
+    const admission = await this.#admit(request, needed, `${method} ${path}`, resource.hasPrivateParts);
     const body = await bodyWithin(request, this.#options.maxBodyBytes);
     if (body === undefined) {
       return refusal(413, 'exhausted', 'the body is larger than http.maxBodyBytes', { connection: 'close' });
     }
-    if (!admission || method === 'GET') return handle(body);
-    return this.#parts.door.audit.during(admission.actor, needed, `${method} ${path}`, () => handle(body));
+    if (!admission || method === 'GET') return handle(body, admission !== undefined);
+    return this.#parts.door.audit.during(admission.actor, needed, `${method} ${path}`, () =>
+      handle(body, true),
+    );
   }
 
-  /** Authenticates the caller and checks its rights. Returns `undefined` if the resource needs none. */
-  async #admit(request: IncomingMessage, scope: Scope, action: string): Promise<Admission | undefined> {
-    const { door, publicMetrics } = this.#parts;
-    if (scope === 'public' || (scope === 'metrics' && publicMetrics)) return undefined;
+  /** Authenticates the caller and checks its rights. Returns `undefined` for an anonymous caller of a public resource. */
+  async #admit(
+    request: IncomingMessage,
+    scope: Scope,
+    action: string,
+    hasPrivateParts = false,
+  ): Promise<Admission | undefined> {
+    const isPublic = scope === 'public' || (scope === 'metrics' && this.#parts.publicMetrics);
+    if (!isPublic) return this.#authorize(request, scope, action);
+    if (!hasPrivateParts || request.headers.authorization === undefined) return undefined;
+    return this.#authorize(request, scope, action).catch(() => undefined);
+  }
+
+  async #authorize(request: IncomingMessage, scope: Scope, action: string): Promise<Admission> {
+    const { door } = this.#parts;
     const { remoteAddress = '', remotePort = 0 } = request.socket;
     const shown = credentials(request);
     const admission = await promised<Admission>((done) =>
@@ -292,7 +309,13 @@ function resources({
       '/capacity',
       {
         scope: 'metrics',
-        methods: { GET: async () => ({ status: 200, body: writeCapacity(await capacity()) }) },
+        hasPrivateParts: true,
+        methods: {
+          GET: async (_body, isAuthorized) => {
+            const report = await capacity();
+            return { status: 200, body: writeCapacity(isAuthorized ? report : withoutMailboxNames(report)) };
+          },
+        },
       },
     ],
     [

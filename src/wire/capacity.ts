@@ -83,6 +83,14 @@ export function writeCapacity(capacity: Capacity): string {
   throw new HubError('internal', `the capacity document is wrong: ${faults(result.error)}`);
 }
 
+/** The document for callers without a token, who must not learn the names of agents. */
+export function withoutMailboxNames(capacity: Capacity): Capacity {
+  return {
+    ...capacity,
+    shards: capacity.shards.map((figures) => ({ ...figures, busiestMailbox: undefined })),
+  };
+}
+
 /**
  * Reads what {@link writeCapacity} wrote, in this version or another. Unknown properties are ignored.
  *

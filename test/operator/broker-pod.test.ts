@@ -70,13 +70,18 @@ test("a broker pod's probes succeed without a token, also through a service mesh
   }
 });
 
-test('a broker reports the busiest mailbox of a shard to the operator', async () => {
+test('a broker reports the busiest mailbox of a shard to the operator, and not to the public', async () => {
   await using client = await connect({ address: `127.0.0.1:${broker.grpcPort}`, token: secret('token') });
   await Promise.all(Array.from({ length: 20 }, () => client.publish({ capability: 'ocr', payload: 'page' })));
   const { shards } = await pods.capacity(address, signal);
   expect(shards.filter(({ busiestMailbox }) => busiestMailbox !== undefined)).toMatchObject([
     { queued: 20, busiestMailbox: { name: 'type:ocr' } },
   ]);
+  for (const token of [undefined, secret('token'), secret('wrong')]) {
+    const report = await pods.capacity({ ...address, token }, signal);
+    expect(report.shards).toHaveLength(shards.length);
+    expect(JSON.stringify(report)).not.toContain('type:ocr');
+  }
 });
 
 test("the operator's drain calls rely on its token, not on being local", async () => {
