@@ -4,6 +4,7 @@ import { fnv1aText } from '../core/fnv1a.ts';
 import type { IdKey } from '../core/id-hash.ts';
 import { hashId, idKey } from '../core/id-hash.ts';
 import { DEFAULT_NAMESPACE, isIn } from '../core/namespace.ts';
+import type { StoredEntries } from '../core/recent-duplicates.ts';
 import { DuplicateStatus } from '../core/recent-duplicates.ts';
 import { Flag, Kind } from '../core/task-table.ts';
 import { checkRepeat } from '../core/timetable.ts';
@@ -20,7 +21,6 @@ import { readTasks, TasksRecordWriter } from '../wire/tasks-record.ts';
 import { TextCache } from '../wire/text-cache.ts';
 import { LAST_MS, rehashed, TaskScan, withId } from '../wire/envelope.ts';
 import type { Arriving } from './luggage.ts';
-import type { DuplicateChecks } from './questions/duplicate-checks.ts';
 import type { Done } from '../std/done.ts';
 import { Ticket } from './ticket.ts';
 
@@ -76,7 +76,12 @@ export interface IngressOptions {
   readonly random: Random;
   readonly metrics: Metrics;
   readonly fullness: Fullness;
-  readonly checkDuplicates: DuplicateChecks['check'];
+  /** Asks the owner which entries are duplicates. `done` is called once; without an answer, with an empty list. */
+  readonly checkDuplicates: (
+    shard: number,
+    entries: StoredEntries,
+    done: (statuses: readonly DuplicateStatus[]) => void,
+  ) => void;
   readonly taskBytes: number;
   readonly batchTasks: number;
   /** The level of the cluster, see `Cluster.level`. */

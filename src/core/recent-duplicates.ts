@@ -4,6 +4,13 @@ import { sequenceOf } from './task-table.ts';
 export const DuplicateStatus = { unknown: 0, created: 1, duplicate: 2 } as const;
 export type DuplicateStatus = (typeof DuplicateStatus)[keyof typeof DuplicateStatus];
 
+/** Entries of a stored `tasks` record. */
+export interface StoredEntries {
+  readonly sequence: number;
+  readonly tag: number;
+  readonly indexes: readonly number[];
+}
+
 /** Number of duplicates that are remembered at least. */
 const CAPACITY = 16_384;
 

@@ -60,10 +60,10 @@ module.exports = {
       to: { path: '^(operator|test|examples|tools)/' },
     },
     {
-      name: 'operator-sees-only-std-core-wire',
+      name: 'operator-sees-only-std-core-wire-config',
       severity: 'error',
       from: { path: '^operator/' },
-      to: { path: '^(src|test|examples|tools)/', pathNot: '^src/(std|core|wire)/' },
+      to: { path: '^(src|test|examples|tools)/', pathNot: '^src/(std|core|wire|config)/' },
     },
     {
       name: 'plan-knows-no-kubernetes-client',

@@ -1,3 +1,4 @@
+import type { StoredEntries } from '../../core/recent-duplicates.ts';
 import { DuplicateStatus } from '../../core/recent-duplicates.ts';
 import { orderOf } from '../../core/task-table.ts';
 import { ByteWriter } from '../../wire/bytes.ts';
@@ -8,13 +9,6 @@ import type { Router, ShardQuestion } from './router.ts';
 
 /** How long an acknowledgement waits for the owner's answer, in milliseconds. */
 const TIMEOUT_MS = 1000;
-
-/** Entries of a stored `tasks` record. */
-export interface StoredEntries {
-  readonly sequence: number;
-  readonly tag: number;
-  readonly indexes: readonly number[];
-}
 
 /** Asks the owner of a shard, on whichever broker it is, which entries of a record it dropped as duplicates. */
 export class DuplicateChecks {
