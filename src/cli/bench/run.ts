@@ -100,6 +100,5 @@ async function watched(load: Load, plan: BenchPlan, clock: Clock, screen: Screen
     timer = clock.after(LOOK_MS, look);
   };
   let timer = clock.after(LOOK_MS, look);
-  await load.go();
-  timer.cancel();
+  await load.go().finally(() => timer.cancel());
 }
