@@ -102,10 +102,10 @@ interface Resource {
   readonly scope: Scope;
   /** The right required by methods that change something, if it is a different one. */
   readonly changes?: Scope;
-  /** Whether callers who have the right get a fuller answer, even while the resource is public. */
+  /** Whether the answer depends on the caller's rights, so that a token is read even while the resource is public. */
   readonly hasPrivateParts?: boolean;
   readonly methods: Readonly<
-    Record<string, (body: Buffer, isAuthorized: boolean) => Answer | Promise<Answer>>
+    Record<string, (body: Buffer, caller: Admission | undefined) => Answer | Promise<Answer>>
   >;
 }
 
@@ -232,9 +232,9 @@ export class HttpEdge {
     if (body === undefined) {
       return refusal(413, 'exhausted', 'the body is larger than http.maxBodyBytes', { connection: 'close' });
     }
-    if (!admission || method === 'GET') return handle(body, admission !== undefined);
+    if (!admission || method === 'GET') return handle(body, admission);
     return this.#parts.door.audit.during(admission.actor, needed, `${method} ${path}`, () =>
-      handle(body, true),
+      handle(body, admission),
     );
   }
 
@@ -311,9 +311,11 @@ function resources({
         scope: 'metrics',
         hasPrivateParts: true,
         methods: {
-          GET: async (_body, isAuthorized) => {
+          GET: async (_body, caller) => {
+            const seesNames =
+              caller?.names.isDefault === true && caller.rights.may({ does: 'admin', to: 'listMailboxes' });
             const report = await capacity();
-            return { status: 200, body: writeCapacity(isAuthorized ? report : withoutMailboxNames(report)) };
+            return { status: 200, body: writeCapacity(seesNames ? report : withoutMailboxNames(report)) };
           },
         },
       },

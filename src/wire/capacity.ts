@@ -83,7 +83,7 @@ export function writeCapacity(capacity: Capacity): string {
   throw new HubError('internal', `the capacity document is wrong: ${faults(result.error)}`);
 }
 
-/** The document for callers without a token, who must not learn the names of agents. */
+/** The document for callers who may not list mailboxes. */
 export function withoutMailboxNames(capacity: Capacity): Capacity {
   return {
     ...capacity,
