@@ -61,6 +61,7 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 		}
 	}
 	started, following := time.Now(), p.duplicate != DuplicateNo
+	awaitsPush := !following
 	var latest *pb.Progress
 	var missingSince time.Time
 	// A follower's first call is immediate and outside the budget, so that a restarted program gets its kept results fast.
@@ -73,6 +74,11 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 			return
 		}
 		found, err := p.getTask(ctx)
+		// A dead letter's stored result lacks the payload of the pushed one, so the push gets until the next call.
+		if awaitsPush && found.GetTask().GetState() == pb.TaskState_TASK_STATE_DEAD {
+			awaitsPush, pause = false, lookTime
+			continue
+		}
 		if result := found.GetResult(); result != nil {
 			send(observation{result: resultOf(result)})
 			return

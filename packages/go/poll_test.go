@@ -37,6 +37,31 @@ func TestRequestFollowsItsTaskUnlessTheAckSaysCreated(t *testing.T) {
 	}
 }
 
+func TestCreatorOfADeadTaskWaitsOneMoreCallForThePushedResult(t *testing.T) {
+	defer func(before time.Duration) { lookTime = before }(lookTime)
+	lookTime = time.Millisecond
+	b, client := startScripted(t)
+	failures := make(chan error)
+	go func() {
+		_, err := client.Request(t.Context(), TaskInput{To: "a", ID: "kept", KeepResult: true}, nil)
+		failures <- err
+	}()
+	b.acknowledge(&pb.PublishAck{Batch: b.nextPublish().Batch, Created: []uint32{0}})
+	dead := func(call string) *pb.GetTaskResponse {
+		result := &pb.Result{Outcome: pb.Outcome_OUTCOME_FAILED, Error: call}
+		return &pb.GetTaskResponse{Task: &pb.TaskView{State: pb.TaskState_TASK_STATE_DEAD}, Result: result}
+	}
+	b.views <- dead("first call")
+	select {
+	case b.views <- dead("second call"):
+	case err := <-failures:
+		t.Fatalf("the request ended early: %v", err)
+	}
+	if err := <-failures; err == nil || !strings.Contains(err.Error(), "second call") {
+		t.Errorf("got %v, want the result of the second call", err)
+	}
+}
+
 func TestPushedAndPolledProgressIsReportedOnceAndInOrder(t *testing.T) {
 	// A report is its source (> pushed, ? polled), its millisecond and its name.
 	for reports, want := range map[string]string{

@@ -66,6 +66,8 @@ export class Request {
   private reportedAtMs = -1;
   private polledAtMs = -1;
   private isWanted = true;
+  /** Whether this request has created the task, so that the broker will push the result here. */
+  private awaitsPush = false;
   /** Why the broker has not taken the task yet. */
   private refusal: HubError | undefined;
 
@@ -131,6 +133,7 @@ export class Request {
   /** The broker pushes progress and the result only to the session that has created the task. Others poll. */
   private accepted({ duplicate }: TaskHandle): void {
     this.refusal = undefined;
+    this.awaitsPush = duplicate === false;
     const { keepResult } = this.task;
     if (duplicate === false || !this.isWanted) return;
     // A kept result may be there already. If this fails, the next poll tries again.
@@ -161,7 +164,9 @@ export class Request {
     const { looks, look } = this.parts;
     const info = await looks.take(async () => (this.isWanted ? look() : undefined));
     if (info?.progress) this.polled(info.progress);
-    if (info?.result) this.parts.inbox.answer(info.result);
+    // A dead letter's stored result lacks the payload of the pushed one, so the push gets until the next lookup.
+    if (info?.state === 'dead' && this.awaitsPush) this.awaitsPush = false;
+    else if (info?.result) this.parts.inbox.answer(info.result);
     return info;
   }
 

@@ -49,6 +49,8 @@ class Pending:
     # The requests that wait for it, each with its span. Empty if all were cancelled.
     requests: dict[Request, Span] = field(default_factory=dict)
     accepted: bool = False
+    # Whether this session has created the task, so that the broker will push the result here.
+    awaits_push: bool = False
     progress: LatestProgress = field(default_factory=LatestProgress)
 
 
@@ -122,6 +124,7 @@ class Requester:
             return
         with self._lock:
             pending.accepted = True
+            pending.awaits_push = ack.result().duplicate is False
             for request in pending.requests:
                 request.accepted = True
             self._cancel_if_abandoned(pending)
@@ -207,7 +210,10 @@ class Requester:
             return grpc.StatusCode.UNAVAILABLE
         if found.task.HasField("progress"):
             self._report(pending, found.task.progress, polled=True)
-        if found.HasField("result"):
+        if pending.awaits_push and found.task.state == broker_pb2.TASK_STATE_DEAD:
+            # A dead letter's stored result lacks the payload of the pushed one, so the push gets until the next lookup.
+            pending.awaits_push = False
+        elif found.HasField("result"):
             self._kept.append(pending.key)
             self._end(pending, Message(found.result))
         return found.task

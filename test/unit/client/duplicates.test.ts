@@ -136,6 +136,19 @@ describe('a request for an id that another session may have published', () => {
     expect(broker.link.calls.length - before).toBe(10);
   });
 
+  test('prefers the pushed result of a task that it has created to the dead letter, which has no payload', async () => {
+    const { broker, result } = await asked({}, { created: [0] });
+    let hasEnded = false;
+    result.catch(() => (hasEnded = true));
+    const failed = { taskId: 'a', to: 'x', outcome: Outcome.FAILED };
+    broker.link.answer = { task: { state: TaskState.DEAD }, result: failed };
+    await broker.pass(1_500);
+    expect([broker.link.calls.length, hasEnded]).toEqual([1, false]);
+    // If no result is pushed, the next lookup ends the request.
+    await broker.pass(30_000);
+    await expect(result).rejects.toMatchObject({ result: { outcome: 'failed' } });
+  });
+
   test('does not poll when the broker has created the task, or the id is generated', async () => {
     const { broker, hub } = await connected();
     for (const task of [kept, { to: 'x' }]) void hub.request(task, { onProgress: () => {} });

@@ -1,0 +1,25 @@
+"""Lookups of requests, with a session whose broker gives a fixed answer."""
+
+import threading
+from types import SimpleNamespace
+
+from agenthub import TaskFailedError
+from agenthub.request import Request
+from agenthub.requester import Pending, Requester
+from agenthub.tracing import Span
+from agenthub.v1 import broker_pb2, task_pb2
+
+
+def test_the_creator_of_a_dead_task_waits_one_more_lookup_for_the_pushed_result():
+    dead = broker_pb2.GetTaskResponse(
+        task=broker_pb2.TaskView(state=broker_pb2.TASK_STATE_DEAD),
+        result=task_pb2.Result(outcome=task_pb2.OUTCOME_FAILED),
+    )
+    broker = SimpleNamespace(GetTask=lambda *_, **__: dead)
+    requester = Requester(SimpleNamespace(_lock=threading.RLock(), _broker=broker, _metadata=()), None, None, "planner")
+    request = Request()
+    pending = Pending(("clerk", "a"), keep_result=True, requests={request: Span()}, awaits_push=True)
+    requester._look_up(pending)
+    assert not request.done()
+    requester._look_up(pending)
+    assert isinstance(request.exception(0), TaskFailedError)
