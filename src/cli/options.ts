@@ -5,6 +5,7 @@ import type { ConfigKey } from '../config/keys.ts';
 import { describeConfig } from '../config/keys.ts';
 import type { Kind } from '../config/kinds.ts';
 import { advice, count, duration, flag, size, UNBOUNDED } from '../config/kinds.ts';
+import { requiredClaims } from '../config/required-claims.ts';
 
 const YEAR_MS = 365 * 86_400_000;
 
@@ -86,5 +87,8 @@ function configOption({ flags, kind, description, default: value }: ConfigKey): 
   const names = flags.map((name) => `--${name}`).reverse();
   const argument = kind === flag ? '[yes]' : '<value>';
   const shown = value === '' || kind === flag ? '' : ` (default: ${value})`;
-  return new Option(`${names.join(', ')} ${argument}`, `${description}${shown}`);
+  const option = new Option(`${names.join(', ')} ${argument}`, `${description}${shown}`);
+  if (kind !== requiredClaims) return option;
+  // A repeated flag must not drop the earlier restriction.
+  return option.argParser((input, before?: string) => (before === undefined ? input : `${before},${input}`));
 }

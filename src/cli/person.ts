@@ -24,7 +24,7 @@ export class Person implements Disposable {
   async answer(task: ReceivedTask, { signal }: Pick<TaskContext, 'signal'>): Promise<string> {
     const { stderr } = this.terminal;
     const from = task.requester === '' ? '' : ` from ${task.requester}`;
-    note(stderr, `\n${task.id}${from}: ${task.text()}`);
+    note(stderr, `\n${task.id}${from}: ${Buffer.from(task.payload).toString()}`);
     for (;;) {
       const line = await this.prompt(signal);
       if (line === undefined) throw new RetryLater(1_000, 'nobody has answered');

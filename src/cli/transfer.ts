@@ -98,7 +98,7 @@ export class Transfer {
     for (const order of orders) {
       const slot = state.at(order);
       if (slot === NONE || !free(slot)) continue;
-      const length = tasks.length[slot]!;
+      const length = tasks.length[slot]! + Buffer.byteLength(state.deaths.get(slot)?.error ?? '');
       if (found.length === BATCH || (found.length > 0 && bytes + length > BATCH_BYTES)) {
         await this.send(owner, found);
         found = [];

@@ -58,6 +58,11 @@ export function showNamespaces(tokens: Tokens): boolean {
 /** Comments in other styles, whose words would otherwise become groups: `// …`, `/* …`, `; …`, `-- …`, `name# …`. */
 const FOREIGN_COMMENT = /\s(\/[/*]|;|--)|[#;]\s/;
 
+/** Whether a name or group can be written into a tokens file, where no part of it would be taken for a comment. */
+export function isPlainWord(word: string): boolean {
+  return /^(?!#)[^\s\p{Cc}]+$/u.test(word) && !FOREIGN_COMMENT.test(` ${word} `);
+}
+
 function readLine(content: string, role: Role): [string, Principal] {
   const [token = '', ...words] = content.split(/\s+/);
   const hashed = HASHED.exec(token)?.[1];

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { Command } from 'commander';
-import { hashedToken } from '../../edge/tokens.ts';
+import { hashedToken, isPlainWord } from '../../edge/tokens.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
@@ -20,10 +20,14 @@ export function addAuthToken(auth: Command, cli: Cli): void {
     )
     .action((name: string, groups: readonly string[]) => {
       for (const word of [name, ...groups]) {
-        if (/^[^\s\p{Cc}]+$/u.test(word)) continue;
-        throw new HubError('invalid', 'names and groups must not be empty, and have no spaces', {
-          field: 'name',
-        });
+        if (isPlainWord(word)) continue;
+        throw new HubError(
+          'invalid',
+          'names and groups must not be empty, have spaces, or look like a comment',
+          {
+            field: 'name',
+          },
+        );
       }
       const token = randomBytes(TOKEN_BYTES).toString('base64url');
       const line = [hashedToken(token), name, ...groups].join(' ');

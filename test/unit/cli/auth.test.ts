@@ -31,6 +31,21 @@ test('token makes a token, and a line by which the broker knows it', async () =>
   expect((JSON.parse(other) as { token: string }).token).not.toBe(token);
 });
 
+test.each(['#admins', '//team', 'team#', ';team'])(
+  'token refuses the group %s, which reads as a comment',
+  async (group) => {
+    const { code, stderr } = await agenthub('token', 'planner', group);
+    expect([code, stderr]).toEqual([2, expect.stringContaining('look like a comment')]);
+  },
+);
+
+test('a repeated --jwt-required-claims keeps both restrictions', async () => {
+  const flags = ['--jwt-required-claims', 'hd=example.org', '--jwt-required-claims', 'role=agent'];
+  const jwt = ['--jwt-issuer', 'https://issuer.example', '--jwt-jwks', 'keys.json'];
+  const { stdout } = await new TestTerminal().run('config', 'show', ...jwt, ...flags);
+  expect(stdout).toContain('{"hd":["example.org"],"role":["agent"]}');
+});
+
 test('hash says of a token what the file needs', async () => {
   const terminal = new TestTerminal({}, 'token-of-the-planner\n');
   const { stdout } = await terminal.run('auth', 'hash', '-o', 'json');
