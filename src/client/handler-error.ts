@@ -78,7 +78,7 @@ function ownVerdict(error: unknown): Verdict | undefined {
 
 function groupVerdict(members: readonly ErrorTree[]): Verdict | undefined {
   const verdicts = members.filter(({ error }) => !isCancellation(error)).map(verdictOf);
-  if (verdicts.length === 0) return undefined;
+  if (verdicts.every((verdict) => verdict === undefined)) return undefined;
   if (verdicts.some((verdict) => verdict?.kind === 'permanent')) return { kind: 'permanent' };
   if (!verdicts.every((verdict) => verdict?.kind === 'later')) return { kind: 'attempt' };
   return { kind: 'later', afterMs: verdicts.reduce((longest, { afterMs }) => Math.max(longest, afterMs), 0) };

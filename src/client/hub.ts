@@ -211,7 +211,7 @@ export class Hub implements AsyncDisposable {
 
   private async ask(fields: OutgoingTask, options: RequestOptions, under?: Context): Promise<TaskResult> {
     const durability = durabilityNumber(options.durability);
-    const { to: mailbox, id, requester, keepResult } = fields;
+    const { to: mailbox, id, requester } = fields;
     if (mailbox === BROADCAST) {
       throw new HubError('invalid', 'a broadcast has many results; publish it and read results()', {
         field: 'task.to',
@@ -226,7 +226,7 @@ export class Hub implements AsyncDisposable {
       cancel: (why) => this.session.calls.cancel(mailbox, id, why, true),
       looks: this.looks,
       poller: this.poller,
-      look: () => this.getTask({ mailbox, id, includeResult: keepResult }),
+      look: (includeResult) => this.getTask({ mailbox, id, includeResult }),
       unserved: () => this.unserved(fields),
       givenUp: this.givenUp,
     });

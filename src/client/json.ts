@@ -16,7 +16,8 @@ const IDENTIFIER = /^[A-Za-z_$][\w$]*$/;
 const LONG_INTEGER = /(?:^|[\s:,[])-?\d{16,}(?![\d.eE])/;
 
 /**
- * Serializes a value as `JSON.stringify` does, but refuses content that would be changed or dropped.
+ * Serializes a value as `JSON.stringify` does, but refuses content that would be changed or dropped. A bigint is written
+ * with all its digits.
  *
  * @throws HubError `invalid`, with the path of the content below `field`.
  */
@@ -25,7 +26,7 @@ export function stringifyJson(value: unknown, field: string): string {
   let json: string | undefined;
   try {
     loss = lossIn(value, '', []);
-    if (loss === undefined) json = JSON.stringify(value);
+    if (loss === undefined) json = serialize(value);
   } catch (cause) {
     const message = `${field} can't be written as JSON (${messageOf(cause)}); ${PLAIN_DATA}`;
     throw new HubError('invalid', message, { field, cause });
@@ -34,6 +35,18 @@ export function stringifyJson(value: unknown, field: string): string {
   if (loss === undefined) throw bad(field, "can't be written as JSON: its toJSON() returns undefined");
   const message = `${field}${loss.path} is ${loss.what}, which can't be written as JSON; ${loss.remedy}`;
   throw new HubError('invalid', message, { field });
+}
+
+/** A replacer makes `JSON.stringify` several times slower, so it is used only after a bigint has made that throw. */
+function serialize(value: unknown): string | undefined {
+  try {
+    return JSON.stringify(value);
+  } catch {
+    const { rawJSON } = JSON as JSON & { rawJSON: (text: string) => unknown };
+    return JSON.stringify(value, (_key, part: unknown) =>
+      typeof part === 'bigint' ? rawJSON(String(part)) : part,
+    );
+  }
 }
 
 /** Parses JSON. An integer that a number would round becomes a bigint. @throws SyntaxError */
@@ -62,7 +75,6 @@ function lossIn(given: unknown, key: string | number, ancestors: object[]): Loss
 
 function lossInSerialized(value: unknown, ancestors: object[]): Loss | undefined {
   if (typeof value === 'number') return lossInNumber(value);
-  if (typeof value === 'bigint') return loss('a bigint', 'convert it to a string or a number');
   if (typeof value === 'function' || typeof value === 'symbol') return loss(`a ${typeof value}`, PLAIN_DATA);
   if (typeof value !== 'object' || value === null) return undefined;
   if (ancestors.includes(value)) return loss('a circular reference', 'remove it');
@@ -92,12 +104,18 @@ function lossInObject(object: object, ancestors: object[]): Loss | undefined {
     if (found) return found;
   }
   for (const key of keys) {
-    const found = lossIn(object[key as keyof typeof object], key, ancestors);
-    if (found === undefined) continue;
+    const part: unknown = object[key as keyof typeof object];
+    const found = lossIn(part, key, ancestors);
+    // Beside data, a function is a method and has no content. Without data, it is probably a forgotten call.
+    if (found === undefined || (typeof part === 'function' && hasData(object))) continue;
     const step = IDENTIFIER.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
     return { ...found, path: step + found.path };
   }
   return undefined;
+}
+
+function hasData(object: object): boolean {
+  return Object.values(object).some((part) => typeof part !== 'function');
 }
 
 /** Finds objects whose content is not in their own enumerable properties. */

@@ -44,7 +44,7 @@ export interface RequestParts {
   readonly cancel: (why: string) => Promise<Cancellation>;
   readonly looks: Turns;
   readonly poller: TaskPoller;
-  readonly look: () => Promise<TaskInfo | undefined>;
+  readonly look: (includeResult: boolean) => Promise<TaskInfo | undefined>;
   /** Why nobody works on the task, as the end of a sentence; '' if somebody does, or if it is not known. */
   readonly unserved: () => Promise<string>;
   /** Gets a promise for each request that was given up, which resolves when its result is out of the way. */
@@ -68,6 +68,8 @@ export class Request {
   private isWanted = true;
   /** Whether this request has created the task, so that the broker will push the result here. */
   private awaitsPush = false;
+  /** Whether the result may be kept: because this request asks for that, or the first publisher of its id may have. */
+  private mayBeKept: boolean;
   /** Why the broker has not taken the task yet. */
   private refusal: HubError | undefined;
 
@@ -76,6 +78,7 @@ export class Request {
     const { clock, logger, inbox } = parts;
     const isUnique = !task.hasChosenId;
     this.task = task;
+    this.mayBeKept = task.keepResult;
     this.options = options;
     this.parts = parts;
     this.onProgress = guarded(logger, 'onProgress', options.onProgress ?? (() => {}));
@@ -134,11 +137,11 @@ export class Request {
   private accepted({ duplicate }: TaskHandle): void {
     this.refusal = undefined;
     this.awaitsPush = duplicate === false;
-    const { keepResult } = this.task;
+    this.mayBeKept ||= duplicate === true;
     if (duplicate === false || !this.isWanted) return;
     // A kept result may be there already. If this fails, the next poll tries again.
-    if (keepResult) this.look().catch(() => {});
-    if (keepResult || this.options.onProgress) this.polling = this.parts.poller.start(() => this.poll());
+    if (this.mayBeKept) this.look().catch(() => {});
+    if (this.mayBeKept || this.options.onProgress) this.polling = this.parts.poller.start(() => this.poll());
   }
 
   private async poll(): Promise<boolean> {
@@ -162,7 +165,7 @@ export class Request {
 
   private async look(): Promise<TaskInfo | undefined> {
     const { looks, look } = this.parts;
-    const info = await looks.take(async () => (this.isWanted ? look() : undefined));
+    const info = await looks.take(async () => (this.isWanted ? look(this.mayBeKept) : undefined));
     if (info?.progress) this.polled(info.progress);
     // A dead letter's stored result lacks the payload of the pushed one, so the push gets until the next lookup.
     if (info?.state === 'dead' && this.awaitsPush) this.awaitsPush = false;

@@ -14,6 +14,7 @@ class Aborted(threading.Event):
         super().__init__()
         # An ordered set. Whoever removes a callback calls it, so each runs once without a lock.
         self._callbacks: dict[Callable[[], object], bool] = {}
+        self._has_ended = False
 
     def on_set(self, callback: Callable[[], object]) -> None:
         """Calls `callback` once when the event is set, or at once if it is set already. It must not block."""
@@ -22,12 +23,16 @@ class Aborted(threading.Event):
             self._call(callback)
 
     def cancels(self, future: Future[Any]) -> None:
-        """Cancels the future when the event is set."""
+        """Cancels the future when the event is set, unless the task's handler has already returned."""
+        # A background task inherits the handler's context, and may go on to serve other tasks.
+        if self._has_ended:
+            return
         self.on_set(future.cancel)
         future.add_done_callback(lambda done: self._callbacks.pop(done.cancel, False))
 
-    def drop_callbacks(self) -> None:
-        """For a task that has ended: breaks the reference cycles that would keep its payload in memory."""
+    def end(self) -> None:
+        """Called when the handler has returned. Breaks the reference cycles that would keep its payload in memory."""
+        self._has_ended = True
         self._callbacks.clear()
 
     def set(self) -> None:

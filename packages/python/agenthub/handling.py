@@ -54,8 +54,12 @@ class Job:
 
     def progress(self, percent: float, message: str = "", data: object = None) -> None:
         """Tells who asked how far it is, and what there is so far: whatever a handler may return. Best effort."""
-        payload, content_type = encode(data, "data")
-        checked_text(message, "message")
+        try:
+            payload, content_type = encode(data, "data")
+            checked_text(message, "message")
+        except (TypeError, ValueError) as error:
+            log.warning("a progress report is not sent: %s", error)
+            return
         update = session_pb2.ProgressUpdate(
             lease=self._lease, percent=int(percent), message=message, payload=payload, content_type=content_type
         )

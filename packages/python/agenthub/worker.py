@@ -140,7 +140,7 @@ class Worker:
         with self._lock:
             self._session._settle(settlement)
             self._free_slot(attempt)
-            attempt.aborted.drop_callbacks()
+            attempt.aborted.end()
 
     def _handle(self, handler: Handler, attempt: Attempt) -> session_pb2.Settlement:
         delivery = attempt.delivery

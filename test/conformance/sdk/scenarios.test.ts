@@ -165,6 +165,13 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
     });
   });
 
+  test('a second requester gets a kept result without asking to keep it', async () => {
+    const task = { mailbox, id: 'kept', steps: [answer({ by: 'first' })] };
+    await requester.request({ task: { ...task, keepResult: true } });
+    const second = await connect('second');
+    expect(await second.request({ task })).toMatchObject({ value: { by: 'first' } });
+  });
+
   describe.each(['a cancel', 'its time limit'])('a handler that is aborted by %s', (cause) => {
     /** Publishes a task that can be aborted, and returns the function that aborts it once it runs. */
     async function publishAbortable(target: string, steps: readonly Step[]): Promise<() => Promise<unknown>> {

@@ -37,6 +37,11 @@ describe('failureOf', () => {
     ['a group of RetryLater and an ordinary error', group(later, ordinary), 'attempt'],
     ['a group of RetryLater and cancellations', group(abort, later, new HubError('cancelled', 'x')), 5_000],
     ['a group of cancellations', group(abort), 'attempt'],
+    [
+      'a wrapper with a list of details',
+      Object.assign(wrap(permanent), { errors: [{ path: 'x' }] }),
+      'permanent',
+    ],
     ['an empty group', group(), 'attempt'],
     ['a wrapped group', wrap(group(later)), 5_000],
     ['a SuppressedError', new SuppressedError(ordinary, permanent), 'permanent'],

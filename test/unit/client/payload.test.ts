@@ -61,7 +61,6 @@ describe('a payload', () => {
     ['task.payload["a b"] is -Infinity', { 'a b': -Infinity }],
     ['task.payload[0] is Infinity', [Object(Infinity)]],
     ['task.payload.own.n is NaN', { own: { toJSON: () => ({ n: NaN }) } }],
-    ['task.payload.id is a bigint', { id: 1n }],
     ['task.payload.at is an invalid Date', { at: new Date(NaN) }],
     ['task.payload is a Map', Object.assign(new Map([[1, 2]]), { name: 'x' })],
     ['task.payload[0] is a Set', [new Set([1])]],
@@ -115,4 +114,15 @@ describe('a received payload', () => {
   test('may contain the replacement character itself', () => {
     expect(new Body(Buffer.from('a\ufffd'), '').text()).toBe('a\ufffd');
   });
+});
+
+test.each([
+  [
+    'a bigint, as json() returns it',
+    { id: 1766000000123456789n, ok: 1 },
+    '{"id":1766000000123456789,"ok":1}',
+  ],
+  ['an object with data and a method', { answer: 'hi', format: () => '' }, '{"answer":"hi"}'],
+])('encodePayload keeps the content of %s', (_what, value, json) => {
+  expect(encodePayload(value, 'result').payload).toBe(json);
 });

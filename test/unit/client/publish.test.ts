@@ -133,7 +133,7 @@ describe('publishing', () => {
     [{ to: 'x', id: 'half an emoji \ud83d' }, 'task.id'],
     [{ to: 'half an emoji \ud83d' }, 'task.to'],
     [{ to: 'x', contextId: {} as string }, 'task.contextId'],
-    [{ to: 'x', payload: { big: 1n } }, 'task.payload'],
+    [{ to: 'x', payload: { score: Number.NaN } }, 'task.payload'],
     [{ to: 'x', payload: { found: new Map() } }, 'task.payload'],
     [{ to: 'x', payload: 'x'.repeat(1024 * 1024 + 1) }, 'task.payload'],
   ])('refuses what can not be a task, by its field: %#', async (input, field) => {

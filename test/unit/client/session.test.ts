@@ -1008,7 +1008,7 @@ describe('a worker', () => {
       if (task.id === 'a') throw new Error('this time');
       if (task.id === 'b') throw new PermanentError('never');
       if (task.id === 'c') throw new RetryLater(5_000);
-      if (task.id === 'd') return 1n;
+      if (task.id === 'd') return Number.NaN;
       return Promise.reject(new Error('later'));
     });
     await broker.settle();
@@ -1214,7 +1214,7 @@ describe('a worker', () => {
     const warn = jest.fn();
     const hub = await broker.connected({ logger: { ...silent, warn } });
     const working = hub.work('planner', (_task, { progress }) => {
-      progress(50, 'half', { tokens: 5n });
+      progress(50, 'half', { tokens: Number.NaN });
       return 'done';
     });
     await broker.settle();

@@ -1,5 +1,6 @@
 import asyncio
 import concurrent.futures
+import contextvars
 import inspect
 import threading
 
@@ -103,3 +104,22 @@ def test_a_sub_task_outlives_an_async_handler_that_returns_normally(hub, mailbox
     asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
     hub.work(f"{mailbox}-child", lambda task, job: "done")
     assert requests[0].result(TIMEOUT_S).text() == "done"
+
+
+def test_a_background_task_can_make_requests_after_the_handler_that_started_it_was_cancelled(hub, mailbox):
+    contexts = []
+
+    def starter(task, job):
+        contexts.append(contextvars.copy_context())
+        job.aborted.wait(TIMEOUT_S)
+
+    hub.work(f"{mailbox}-echo", lambda task, job: task.text())
+    hub.work(mailbox, starter, concurrency=1)
+    first = hub.request(mailbox)
+    until(lambda: contexts)
+    first.cancel()
+    # The second handler starts only when the first has returned.
+    second = hub.request(mailbox)
+    until(lambda: len(contexts) == 2)
+    second.cancel()
+    assert contexts[0].run(hub.request, f"{mailbox}-echo", "hello").result(TIMEOUT_S).text() == "hello"

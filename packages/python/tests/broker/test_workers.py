@@ -178,3 +178,13 @@ def test_a_handler_can_close_its_own_worker(hub, mailbox):
     assert hub.request(mailbox).result(TIMEOUT_S).text() == "done"
     once.close()
     assert mailbox not in [each.mailbox for each in hub.list_agents()]
+
+
+def test_a_progress_report_that_can_not_be_encoded_is_logged_and_does_not_fail_the_task(hub, mailbox, caplog):
+    def writer(task, job):
+        job.progress(1, "so far", "ab\ud83d")
+        return "done"
+
+    hub.work(mailbox, writer)
+    assert hub.request(mailbox, max_attempts=1).result(TIMEOUT_S).text() == "done"
+    assert "a progress report is not sent" in caplog.text
