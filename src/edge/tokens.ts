@@ -55,8 +55,11 @@ export function showNamespaces(tokens: Tokens): boolean {
   return false;
 }
 
-/** Comments in other styles, whose words would otherwise become groups: `// …`, `/* …`, `; …`, `-- …`, `name# …`. */
-const FOREIGN_COMMENT = /\s(\/[/*]|;|--)|[#;]\s/;
+/**
+ * Comments whose words would otherwise become groups: those that begin with `//`, `/*`, `;` or `--`, and those that
+ * begin inside a word. Numbered names (`ci#1`) and URLs are not comments.
+ */
+const FOREIGN_COMMENT = /\s(\/[/*]|;|--)|\s\S*(#(?!\d)|;|(?<!:)\/\/)\S*\s/;
 
 /** Whether a name or group can be written into a tokens file, where no part of it would be taken for a comment. */
 export function isPlainWord(word: string): boolean {

@@ -29,16 +29,25 @@ test.each([
   expect(holder(`${TOKEN}${comment}`)).toEqual(holder(TOKEN));
 });
 
-test('a # inside a word of a tokens file is part of that word', () => {
+test('numbered names and URLs in a tokens file are not comments', () => {
   expect(holder(`${TOKEN} ci#1 team#2`)).toMatchObject({ name: 'token:ci#1', groups: ['team#2'] });
+  expect(holder(`${TOKEN} spiffe://acme/ci ocr`)).toMatchObject({ groups: ['ocr'] });
 });
 
-test.each(['# not in admins', ' // not in admins', ' ; admins', '; admins', ' -- admins', ' /* admins */'])(
-  'a line of a tokens file with the malformed comment %j is refused',
-  (comment) => {
-    expect(() => holder(`# agents\n${TOKEN} worker${comment}`)).toThrow(/line 2: a comment must begin with/);
-  },
-);
+test.each([
+  '# not in admins',
+  ' // not in admins',
+  ' ; admins',
+  '; admins',
+  ' -- admins',
+  ' /* admins */',
+  '#not in admins',
+  ' g1#not in admins',
+  ';not in admins',
+  '// not in admins',
+])('a line of a tokens file with the malformed comment %j is refused', (comment) => {
+  expect(() => holder(`# agents\n${TOKEN} worker${comment}`)).toThrow(/line 2: a comment must begin with/);
+});
 
 test.each(['\n', '\r\n', '\r'])('%j ends a line, and its comment, in a tokens file', (end) => {
   const text = [`${TOKEN} worker`, '# operations', `${OTHER} ops admins`].join(end);
