@@ -1,8 +1,10 @@
 import { HubError, messageOf } from '../std/errors.ts';
 import { encodingOf, textIn } from '../std/text.ts';
 
-/** Media types that workers read as UTF-8. HTML and XML are left out, because they declare their own encoding. */
-const TEXT_TYPE = /^(?:text\/(?!html|xml)|[^;]*[/+-](?:nd)?jsonl?\s*(?:;|$))/i;
+/** Media types that workers read as UTF-8. */
+const TEXT_TYPE = /^(?:text\/plain\s*(?:;|$)|[^;]*[/+-](?:nd)?jsonl?\s*(?:;|$))/i;
+/** Other text, such as CSV, which a worker may expect in another encoding. HTML and XML declare their own. */
+const OTHER_TEXT_TYPE = /^text\/(?!html|xml)/i;
 const OTHER_CHARSET = /;\s*charset=(?!"?utf-?8)/i;
 /** Control characters that text files don't have. */
 // eslint-disable-next-line no-control-regex
@@ -15,7 +17,7 @@ export interface CheckedPayload {
 }
 
 /**
- * Checks the encoding of a payload from a file or standard input. A payload whose content type says UTF-8 text is
+ * Checks the encoding of a payload from a file or standard input. A payload whose content type is plain text or JSON is
  * converted to UTF-8 without a byte order mark. Any other payload may be binary, and is returned unchanged.
  *
  * @param source name in messages, such as `report.txt`
@@ -23,7 +25,12 @@ export interface CheckedPayload {
  */
 export function checkPayload(bytes: Buffer, contentType: string | undefined, source: string): CheckedPayload {
   if (contentType === undefined) return { payload: bytes, warning: encodingWarning(bytes, source) };
-  if (!TEXT_TYPE.test(contentType) || OTHER_CHARSET.test(contentType)) return { payload: bytes };
+  if (OTHER_CHARSET.test(contentType)) return { payload: bytes };
+  if (!TEXT_TYPE.test(contentType))
+    return {
+      payload: bytes,
+      warning: OTHER_TEXT_TYPE.test(contentType) ? encodingWarning(bytes, source) : undefined,
+    };
   try {
     return { payload: Buffer.from(textIn(bytes)) };
   } catch (cause) {
@@ -32,7 +39,7 @@ export function checkPayload(bytes: Buffer, contentType: string | undefined, sou
   }
 }
 
-/** Warns about a payload without a content type that looks like text, but is not plain UTF-8. */
+/** Warns about a payload that looks like text, but is not plain UTF-8. */
 function encodingWarning(bytes: Buffer, source: string): string | undefined {
   if (!looksLikeText(bytes)) return undefined;
   try {

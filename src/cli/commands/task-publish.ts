@@ -96,7 +96,7 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     .addOption(durationOption('--max-run', 'time limit for an attempt'))
     .option(
       '--content-type <type>',
-      'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this says text or JSON: then UTF-16 is converted to UTF-8, and a byte order mark is removed',
+      'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then UTF-16 is converted to UTF-8, and a byte order mark is removed',
     )
     .option('--header <name=value>', 'header of the task; can be repeated', several)
     .option('--context <id>', 'conversation that the task belongs to')

@@ -8,7 +8,7 @@ const LATIN_1 = Buffer.from(TEXT, 'latin1');
 
 test.each([
   'text/plain',
-  'Text/CSV; charset=UTF-8',
+  'Text/Plain; charset=UTF-8',
   'application/json',
   'application/ld+json',
   'application/x-ndjson',
@@ -31,12 +31,16 @@ test.each([
   ['UTF-16', UTF_16, /UTF-16LE/],
   ['UTF-16 without a byte order mark', UTF_16.subarray(2), /UTF-16 without/],
   ['Latin-1', LATIN_1, /not UTF-8 \(line 2\)/],
-])('text in %s without a content type stays unchanged, with a warning', (_name, payload, warning) => {
-  expect(checkPayload(payload, undefined, 'file')).toEqual({
-    payload,
-    warning: expect.stringMatching(warning),
-  });
-});
+])(
+  'text in %s stays unchanged, with a warning, as CSV or without a content type',
+  (_name, payload, warning) => {
+    for (const type of [undefined, 'text/csv'])
+      expect(checkPayload(payload, type, 'file')).toEqual({
+        payload,
+        warning: expect.stringMatching(warning),
+      });
+  },
+);
 
 test.each([
   ['UTF-8', Buffer.from(TEXT)],
