@@ -209,10 +209,15 @@ export class Exposition {
     this.#gauge('external', () => process.memory().external);
     this.#show('eventLoopDelay', () => {
       const { median, p99, max } = process.loopDelay();
+      const { count, sum } = process.loopDelayTotals();
+      const { name } = METRICS.eventLoopDelay;
       return [
         single(median, { quantile: 0.5 }),
         single(p99, { quantile: 0.99 }),
         single(max, { quantile: 1 }),
+        // The OpenTelemetry Collector drops a summary without a count.
+        { ...single(sum), metricName: `${name}_sum` },
+        { ...single(count), metricName: `${name}_count` },
       ];
     });
     this.#show('gcPauses', () =>

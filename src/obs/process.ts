@@ -14,6 +14,12 @@ export interface Delay {
   readonly max: number;
 }
 
+/** Counters of the delays of timers. */
+export interface DelayTotals {
+  readonly count: number;
+  readonly sum: number;
+}
+
 /** What the broker reports of the process it runs in. */
 export interface ProcessProbe {
   /** Start of the process, in seconds since the Unix epoch. */
@@ -24,6 +30,8 @@ export interface ProcessProbe {
   /** Share of time that the event loop was busy, 0 to 1, averaged over about 10 s. */
   eventLoopUtilization(): number;
   loopDelay(): Delay;
+  /** The number of all delays that were measured, and their sum in seconds. */
+  loopDelayTotals(): DelayTotals;
   memory(): Memory;
   gcPauses(): Iterable<readonly [kind: string, pauses: Histogram]>;
 }
@@ -55,6 +63,8 @@ export class NodeProcess implements ProcessProbe {
   ]);
   readonly #collections: PerformanceObserver;
   #windowFrom: number;
+  /** The totals of the windows that have ended. */
+  #endedTotals: DelayTotals = { count: 0, sum: 0 };
   #lastWindow: Delay = { median: 0, p99: 0, max: 0 };
 
   constructor(clock: Clock) {
@@ -88,10 +98,17 @@ export class NodeProcess implements ProcessProbe {
     if (Math.abs(now - this.#windowFrom) >= WINDOW_MS) {
       this.#windowFrom = now;
       this.#lastWindow = window;
+      this.#endedTotals = this.loopDelayTotals();
       this.#delays.reset();
       return window;
     }
     return window.max > this.#lastWindow.max ? window : this.#lastWindow;
+  }
+
+  loopDelayTotals(): DelayTotals {
+    const { count, mean } = this.#delays;
+    const ended = this.#endedTotals;
+    return count === 0 ? ended : { count: ended.count + count, sum: ended.sum + count * lateness(mean) };
   }
 
   memory(): Memory {
@@ -127,15 +144,23 @@ export class NodeProcess implements ProcessProbe {
   }
 
   #readDelays(): Delay {
-    const late = (nanoseconds: number) => Math.max(0, nanoseconds / 1e9 - SAMPLE_MS / 1000);
     const delays = this.#delays;
     return delays.count === 0
       ? this.#lastWindow
-      : { median: late(delays.percentile(50)), p99: late(delays.percentile(99)), max: late(delays.max) };
+      : {
+          median: lateness(delays.percentile(50)),
+          p99: lateness(delays.percentile(99)),
+          max: lateness(delays.max),
+        };
   }
 
   #collected(entry: PerformanceEntry): void {
     const { kind } = (entry as PerformanceNodeEntry).detail as { readonly kind: number };
     this.#pauses.get(kind)?.[1].observe(entry.duration / 1000);
   }
+}
+
+/** How late a sampling timer was, in seconds, given the time since the previous one. */
+function lateness(nanoseconds: number): number {
+  return Math.max(0, nanoseconds / 1e9 - SAMPLE_MS / 1000);
 }

@@ -24,6 +24,7 @@ const probe: ProcessProbe = {
   cpu: () => 0.5,
   eventLoopUtilization: () => 0.25,
   loopDelay: () => ({ median: 0.001, p99: 0.002, max: 0.003 }),
+  loopDelayTotals: () => ({ count: 7, sum: 0.5 }),
   memory: () => ({ rss: 4, heapUsed: 3, heapTotal: 2, external: 1 }),
   gcPauses: () => [['minor', new Histogram([1])]],
 };
@@ -100,6 +101,8 @@ describe('the exposition', () => {
       'agenthub_log_batch_tasks_bucket{le="30"} 0',
       'agenthub_queued_tasks 42',
       'agenthub_event_loop_delay_seconds{quantile="0.99"} 0.002',
+      'agenthub_event_loop_delay_seconds_sum 0.5',
+      'agenthub_event_loop_delay_seconds_count 7',
       'process_resident_memory_bytes 4',
     ]) {
       expect(text).toContain(line);
