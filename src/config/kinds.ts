@@ -1,4 +1,4 @@
-import { withoutLogin } from '../std/address.ts';
+import { withHttpScheme, withoutLogin } from '../std/address.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
 import type { LogLevel } from '../std/logger.ts';
 import { formatDuration, formatSize, parseDuration, parseSize } from './units.ts';
@@ -58,6 +58,16 @@ export const text: Kind<string> = {
   parse: (input) => {
     const value = typeof input === 'number' ? String(input) : input;
     return typeof value === 'string' && value.trim() !== '' ? value.trim() : undefined;
+  },
+};
+
+/** The address of an HTTP server. */
+export const httpAddress: Kind<string> = {
+  ...text,
+  accepts: '`host:port` or an HTTP URL',
+  parse: (input) => {
+    const value = text.parse(input);
+    return value !== undefined && URL.canParse(withHttpScheme(value)) ? value : undefined;
   },
 };
 

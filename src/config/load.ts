@@ -239,7 +239,11 @@ function malformed(key: string, source: string, problem: string): HubError {
 }
 
 function unknown(what: string, name: string, near: string | undefined, where = ''): HubError {
-  const hint = near === undefined ? 'see all with: agenthub config show' : `did you mean ${near}?`;
+  const advice =
+    what === 'variable'
+      ? 'unset it, then see all settings with: agenthub config show'
+      : 'see all with: agenthub config show';
+  const hint = near === undefined ? advice : `did you mean ${near}?`;
   return new HubError('invalid', `unknown ${what} ${name}${where}; ${hint}`, { field: name });
 }
 

@@ -5,6 +5,7 @@ import {
   countOrCores,
   duration,
   flag,
+  httpAddress,
   logLevel,
   name,
   oneOf,
@@ -513,7 +514,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
       }),
       tracing: section('Traces of tasks, for OpenTelemetry.', {
         endpoint: optional(
-          text,
+          httpAddress,
           'OTLP collector over HTTP: `host:port` or a URL; the default path is `/v1/traces`. Port 4317, which is for gRPC, is taken as 4318. Without it nothing is traced, unless `OTEL_TRACES_EXPORTER` is `otlp`.',
         ),
         ratio: optional(

@@ -18,8 +18,7 @@ import {
   ParentBasedSampler,
   TraceIdRatioBasedSampler,
 } from '@opentelemetry/sdk-trace-base';
-import { withoutLogin } from '../std/address.ts';
-import { HubError } from '../std/errors.ts';
+import { withHttpScheme, withoutLogin } from '../std/address.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
 import type { TraceContext } from '../wire/trace-context.ts';
@@ -167,17 +166,7 @@ function samplerOf({ ratio, parentBased }: Sampling): Sampler {
 }
 
 function urlOf(endpoint: string): URL {
-  const text = /^https?:\/\//i.test(endpoint) ? endpoint : `http://${endpoint}`;
-  if (!URL.canParse(text)) {
-    throw new HubError(
-      'invalid',
-      `tracing.endpoint is no address: use host:port or a URL, not "${withoutLogin(endpoint)}"`,
-      {
-        field: 'tracing.endpoint',
-      },
-    );
-  }
-  const url = new URL(text);
+  const url = new URL(withHttpScheme(endpoint));
   if (url.pathname === '/') url.pathname = '/v1/traces';
   return url;
 }

@@ -5,3 +5,8 @@ const LOGIN = /(?<=:\/\/)[^\s/",@]+@|(?<![^\s/",@])(?!type:)[^\s/",:@]+:[^\s/",@
 export function withoutLogin(text: string): string {
   return text.replace(LOGIN, '(hidden)@');
 }
+
+/** Turns `host:port` into an HTTP URL, and leaves an HTTP or HTTPS URL unchanged. */
+export function withHttpScheme(address: string): string {
+  return /^https?:\/\//i.test(address) ? address : `http://${address}`;
+}
