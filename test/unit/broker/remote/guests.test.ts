@@ -35,6 +35,7 @@ class Tasks {
     executor: () => '',
   };
   readonly endings = { succeed: (slot: number) => this.done.add(slot) };
+  readonly throttling = { settled: () => {} };
 
   settled(durable: () => void): void {
     if (this.answers) durable();
