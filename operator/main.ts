@@ -2,11 +2,11 @@ import { pino, stdSerializers, stdTimeFunctions } from 'pino';
 import { ERRORS, toHubError } from '../src/std/errors.ts';
 import { systemClock, systemRandom } from '../src/std/system.ts';
 import { loadOperatorConfig } from './config.ts';
-import { serveHttp } from './http.ts';
+import { serveHttp } from './obs/server.ts';
 import { KubeClient } from './kube/client.ts';
-import { OperatorMetrics } from './metrics.ts';
+import { OperatorMetrics } from './obs/metrics.ts';
 import { Operator } from './operator.ts';
-import { HttpPods } from './pods.ts';
+import { HttpPods } from './controller/broker-client.ts';
 
 async function main(): Promise<void> {
   const config = loadOperatorConfig(process.env);

@@ -1,20 +1,20 @@
 import type { Clock, Random } from '../src/std/clock.ts';
 import type { Logger } from '../src/std/logger.ts';
 import type { OperatorConfig } from './config.ts';
-import { Answers } from './controller/answers.ts';
-import { Reconciler } from './controller/brokercluster.ts';
+import { Answers } from './controller/broker-reports.ts';
+import { Reconciler } from './controller/reconciler.ts';
 import { Caches } from './controller/caches.ts';
 import { Controller } from './controller/controller.ts';
-import { DefinitionKeeper } from './controller/definition.ts';
+import { DefinitionKeeper } from './controller/crd-installer.ts';
 import type { BrokerClusterObject } from './controller/kinds.ts';
 import { NamespaceOperators } from './controller/namespace-operators.ts';
 import { Observer } from './controller/observe.ts';
 import { Applier } from './kube/apply.ts';
-import { Elector } from './kube/elector.ts';
+import { Elector } from './kube/leader-election.ts';
 import { EventRecorder } from './kube/events.ts';
 import type { Kube } from './kube/kube.ts';
-import type { OperatorMetrics } from './metrics.ts';
-import type { Pods } from './pods.ts';
+import type { OperatorMetrics } from './obs/metrics.ts';
+import type { Pods } from './controller/broker-client.ts';
 
 /** The parts of an {@link Operator}. */
 export interface OperatorParts {

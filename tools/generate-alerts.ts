@@ -1,11 +1,11 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import type { Alert, RulesOptions } from '../operator/plan/alerts.ts';
-import { alertRules } from '../operator/plan/alerts.ts';
+import type { Alert, RulesOptions } from '../operator/plan/resources/alerts.ts';
+import { alertRules } from '../operator/plan/resources/alerts.ts';
 
 const HEAD =
-  '# Written by tools/generate-alerts.ts from operator/plan/alerts.ts; make generate writes it again.\n';
+  '# Written by tools/generate-alerts.ts from operator/plan/resources/alerts.ts; make generate writes it again.\n';
 /** Selects the brokers among the targets of a Prometheus outside Kubernetes. */
 const TARGETS = 'job=~".*agenthub.*"';
 

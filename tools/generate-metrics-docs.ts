@@ -1,12 +1,12 @@
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { OPERATOR_METRICS } from '../operator/metric-table.ts';
-import { METRICS } from '../src/obs/table.ts';
-import type { MetricSpec } from '../src/obs/table.ts';
+import { OPERATOR_METRICS } from '../operator/obs/metric-definitions.ts';
+import { METRICS } from '../src/obs/metric-definitions.ts';
+import type { MetricSpec } from '../src/obs/metric-definitions.ts';
 
 const INTRODUCTION = `# Metrics
 
-<!-- Written by tools/generate-metrics-docs.ts from src/obs/table.ts and operator/metric-table.ts; make generate writes it again. -->
+<!-- Written by tools/generate-metrics-docs.ts from src/obs/metric-definitions.ts and operator/obs/metric-definitions.ts; make generate writes it again. -->
 
 \`GET /metrics\` on the HTTP port (8080) answers in the text format of Prometheus. Histograms have the series
 \`_bucket\`, \`_sum\` and \`_count\`; summaries have only quantiles. The first 200 task types (\`metrics.taskTypes\`) have series of their own; later

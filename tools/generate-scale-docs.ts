@@ -238,7 +238,7 @@ ${checkTable()}
 ## A hundred brokers that come and go
 
 Computed by \`assign\`, which decides who owns what in every cluster; what it promises in each of these is asserted by
-\`test/unit/core/churn.test.ts\`. _Least possible_: shards whose broker is gone or drains, and those without which the numbers of shards
+\`test/unit/core/shard/churn.test.ts\`. _Least possible_: shards whose broker is gone or drains, and those without which the numbers of shards
 would differ by more than one. _Most at once_ is the size of the storm: so many logs are replayed at the same time, at most
 _most to one broker_ of them by the same one.
 

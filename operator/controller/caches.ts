@@ -9,7 +9,7 @@ import type { KubeError } from '../kube/errors.ts';
 import { Informer } from '../kube/informer.ts';
 import type { Kube, KubeType } from '../kube/kube.ts';
 import { LABEL } from '../plan/context.ts';
-import type { PodObject } from '../plan/pods.ts';
+import type { PodObject } from '../plan/pod-view.ts';
 import { AUTOSCALER, BROKER_CLUSTER, CHILDREN, OPTIONAL, POD } from './kinds.ts';
 import type { AutoscalerObject, BrokerClusterObject } from './kinds.ts';
 

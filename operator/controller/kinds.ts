@@ -2,7 +2,7 @@ import { API_VERSION, KIND, PLURAL } from '../api/brokercluster.ts';
 import type { BrokerClusterStatus } from '../api/status.ts';
 import type { KubeObject } from '../api/object.ts';
 import type { KubeType } from '../kube/kube.ts';
-import type { PodObject } from '../plan/pods.ts';
+import type { PodObject } from '../plan/pod-view.ts';
 
 /** A BrokerCluster whose spec was not read yet. */
 export type BrokerClusterObject = KubeObject<unknown, BrokerClusterStatus>;

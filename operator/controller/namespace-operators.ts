@@ -3,7 +3,7 @@ import { isNotFound, KubeError } from '../kube/errors.ts';
 import type { Kube } from '../kube/kube.ts';
 import { LEASE } from '../kube/lease.ts';
 import type { LeaseSpec } from '../kube/lease.ts';
-import { parseTime } from '../plan/words.ts';
+import { parseTime } from '../plan/format.ts';
 import { RecentObjects } from './recent-objects.ts';
 
 /** The name of the Lease of an operator that watches only the namespace in which the Lease is. */

@@ -4,27 +4,27 @@ import type { BrokerCluster } from '../api/brokercluster.ts';
 import type { Kube } from '../kube/kube.ts';
 import { host, INTERNAL_KEYS, LABEL, nameOf, PORTS, selector } from '../plan/context.ts';
 import type { VolumeView } from '../plan/context.ts';
-import type { NatsKeys } from '../plan/nats-keys.ts';
-import { NATS_KEYS } from '../plan/nats-keys.ts';
-import { managesPlacement } from '../plan/placement.ts';
+import type { NatsKeys } from '../plan/nats/keys.ts';
+import { NATS_KEYS } from '../plan/nats/keys.ts';
+import { managesPlacement } from '../plan/pools/placement.ts';
 import type { SecretView, Snapshot } from '../plan/plan.ts';
-import { viewPod } from '../plan/pods.ts';
-import type { PodObject, PodView } from '../plan/pods.ts';
-import type { SetObject } from '../plan/pool.ts';
+import { viewPod } from '../plan/pod-view.ts';
+import type { PodObject, PodView } from '../plan/pod-view.ts';
+import type { SetObject } from '../plan/pools/pool.ts';
 import { parseQuantity } from '../plan/quantity.ts';
 import { FILES } from '../plan/resources/broker-config.ts';
 import { secretReferences } from '../plan/resources/secrets.ts';
-import type { Obstacle } from '../plan/verdicts.ts';
-import { parseTime } from '../plan/words.ts';
-import type { PodAddress, Pods } from '../pods.ts';
-import type { Answers } from './answers.ts';
+import type { Obstacle } from '../plan/status/conditions.ts';
+import { parseTime } from '../plan/format.ts';
+import type { PodAddress, Pods } from './broker-client.ts';
+import type { Answers } from './broker-reports.ts';
 import { isFormer } from './caches.ts';
 import type { Caches } from './caches.ts';
 import { natsPublicKey, newNatsSeed } from '../../src/std/nkeys.ts';
 import { CLAIM, NODE, SECRET } from './kinds.ts';
 import type { ClaimObject, NodeObject, SecretObject } from './kinds.ts';
 import { RecentObjects } from './recent-objects.ts';
-import { refusedPods } from './refusals.ts';
+import { refusedPods } from './failed-creates.ts';
 
 /** The parts of an {@link Observer}. */
 export interface ObserverOptions {

@@ -1,7 +1,7 @@
-import { DEFAULT_POOL } from '../../src/core/pools.ts';
+import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import type { BrokerCluster } from '../api/brokercluster.ts';
 import type { PoolSpec } from '../api/spec.ts';
-import type { NatsKeys } from './nats-keys.ts';
+import type { NatsKeys } from './nats/keys.ts';
 
 /** Whether Kubernetes has these kinds, which are not part of it. */
 export interface OptionalKinds {

@@ -1,6 +1,6 @@
 import type { Cluster } from '../cluster/cluster.ts';
-import type { Atlas } from '../core/atlas.ts';
-import { samePools } from '../core/pools.ts';
+import type { Atlas } from '../core/placement/shard-map.ts';
+import { samePools } from '../core/placement/pools.ts';
 import type { Log } from '../log/log.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';

@@ -5,16 +5,16 @@ import { brokerTargets } from '../config/broker-targets.ts';
 import type { LoadedConfig } from '../config/load.ts';
 import { loadConfig } from '../config/load.ts';
 import type { Config } from '../config/schema.ts';
-import { withoutBroker } from '../core/pools.ts';
+import { withoutBroker } from '../core/placement/pools.ts';
 import type { Clock } from '../std/clock.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { silent } from '../std/logger.ts';
 import { pemIn, textIn } from '../std/text.ts';
 import type { Target } from './caller.ts';
-import type { Breaker } from './bench/breaker.ts';
+import type { Breaker } from './bench/fault-proxy.ts';
 import { Caller } from './caller.ts';
-import { createLogger } from './logger.ts';
+import { createLogger } from '../server/logger.ts';
 import { Output, warn } from './output.ts';
 import type { Screen, Terminal } from './terminal.ts';
 
@@ -119,7 +119,7 @@ export class Cli {
   async breaker(command: Command): Promise<Breaker> {
     this.singleAddress(command, '--kill-connection-every');
     const { host, port } = this.load(command, {}, CLIENT).config.client;
-    const { Breaker: Loaded } = await import('./bench/breaker.ts');
+    const { Breaker: Loaded } = await import('./bench/fault-proxy.ts');
     return Loaded.start(host, port);
   }
 

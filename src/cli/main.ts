@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // First, because the other imports fail on an old Node without saying why.
-import './old-node.ts';
+import './check-node-version.ts';
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
 import { packageVersion, systemClock } from '../std/system.ts';
 import { Cli } from './cli.ts';

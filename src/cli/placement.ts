@@ -1,6 +1,6 @@
-import type { PlacementRules } from '../core/placement.ts';
+import type { PlacementRules } from '../core/placement/rules.ts';
 import type { Placement } from '../wire/gen/agenthub/v1/admin_pb.ts';
-import { readRules } from '../wire/placement.ts';
+import { readRules } from '../wire/native/placement.ts';
 
 /** Placement as JSON: the document that `placement set` accepts, and the pools. */
 export function placementView(placement: Placement) {

@@ -5,7 +5,7 @@ import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
 import { count } from './format.ts';
-import { hintAtCapability } from './meant.ts';
+import { hintAtCapability } from './suggestions.ts';
 import { checkChoice } from './options.ts';
 
 /**

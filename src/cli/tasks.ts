@@ -2,7 +2,7 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Command } from 'commander';
 import type { TaskCause, TaskQuery } from '../client/index.ts';
 import { HubError } from '../std/errors.ts';
-import { browse, TaskInfo } from '../client/browse.ts';
+import { browse, TaskInfo } from '../client/task-query.ts';
 import type { GetTaskRequestSchema, TaskWait } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Caller } from './caller.ts';

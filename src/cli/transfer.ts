@@ -1,8 +1,8 @@
 import type { Broker } from '../broker/broker.ts';
-import { Decided } from '../broker/owner/decisions.ts';
-import { packed } from '../broker/luggage.ts';
+import { Decided } from '../broker/owner/uncommitted.ts';
+import { packed } from '../broker/ingress/import-export.ts';
 import type { Owner } from '../broker/owner/owner.ts';
-import { Kind, NONE, State } from '../core/task-table.ts';
+import { Kind, NONE, State } from '../core/shard/task-table.ts';
 import type { Clock } from '../std/clock.ts';
 import { sleep } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';

@@ -1,10 +1,10 @@
 import type { Hub, TaskProgress } from '../client/index.ts';
-import { TaskInfo } from '../client/browse.ts';
+import { TaskInfo } from '../client/task-query.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from './cli.ts';
 import { sentenceOf } from './commands/task-why.ts';
-import { whatWasMeant } from './meant.ts';
+import { whatWasMeant } from './suggestions.ts';
 import { printable } from './output.ts';
 import type { Screen } from './terminal.ts';
 import { colorsOf } from './terminal.ts';

@@ -1,13 +1,13 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Clock, Timer } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
-import { encodeFrame } from '../wire/client-frame.ts';
+import { encodeFrame } from '../wire/native/client-frame.ts';
 import type { Attached, AttachSchema } from '../wire/gen/agenthub/v1/session_pb.ts';
-import { errorOfRefusal } from '../wire/status.ts';
+import { errorOfRefusal } from '../wire/native/status.ts';
 import type { Receiver } from './delivery.ts';
 import { mayPass } from './failures.ts';
 import type { Logger } from './logger.ts';
-import type { Outbox } from './outbox.ts';
+import type { Outbox } from './send-buffer.ts';
 
 const RETRY_MS = 1_000;
 /** How often to see whether a policy allows an attachment again. */

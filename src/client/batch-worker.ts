@@ -1,7 +1,7 @@
 import type { Clock } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
-import type { Answer } from '../wire/client-batch.ts';
+import type { Answer } from '../wire/native/client-batch.ts';
 import type { Attachment } from './attachments.ts';
 import { checkHeaders } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
@@ -10,7 +10,7 @@ import { failureOf } from './handler-error.ts';
 import type { Logger } from './logger.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
-import { within } from './within.ts';
+import { within } from './timeout.ts';
 
 const GRACE_MS = 30_000;
 

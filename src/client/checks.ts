@@ -1,5 +1,5 @@
-import { capabilityMailbox, capabilityOf } from '../core/shard.ts';
-import { closest } from '../std/closest.ts';
+import { capabilityMailbox, capabilityOf } from '../core/mailbox-name.ts';
+import { closest } from '../std/did-you-mean.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 
 /** The largest count, and the longest time in milliseconds, that fits into a field of the protocol. */

@@ -5,8 +5,8 @@ import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import type { ChannelCredentials, ChannelOptions, Metadata } from '@grpc/grpc-js';
 import { Client, credentials } from '@grpc/grpc-js';
 import { HubError, toHubError } from '../std/errors.ts';
-import { unaryMethod } from '../wire/service.ts';
-import { errorOf } from '../wire/status.ts';
+import { unaryMethod } from '../wire/native/service.ts';
+import { errorOf } from '../wire/native/status.ts';
 import { checkNames, names } from './checks.ts';
 import type { UnaryMethod } from './link.ts';
 

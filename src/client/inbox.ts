@@ -1,10 +1,10 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import { replyMailbox } from '../core/shard.ts';
-import { ChurnMap } from '../std/churn-map.ts';
+import { replyMailbox } from '../core/mailbox-name.ts';
+import { ChurnMap } from '../std/collections/churn-map.ts';
 import { backoff } from '../std/backoff.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
-import { RecentKeys } from '../std/recent-keys.ts';
+import { RecentKeys } from '../std/collections/bounded-cache.ts';
 import { ResultSchema } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Attachment } from './attachments.ts';
 import { Channel } from './channel.ts';

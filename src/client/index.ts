@@ -19,7 +19,7 @@ export type {
   TaskResult,
 } from './messages.ts';
 export type { BatchOutcome, PublishOutcome, TaskHandle } from './publisher.ts';
-export type { TaskCause, TaskInfo, TaskQuery, TaskState } from './browse.ts';
+export type { TaskCause, TaskInfo, TaskQuery, TaskState } from './task-query.ts';
 export type { Handler, TaskContext, Worker, WorkOptions } from './worker.ts';
 export type { BatchHandler, BatchWorker } from './batch-worker.ts';
 export type { Delivery } from './delivery.ts';

@@ -1,5 +1,5 @@
 import type { Clock } from '../std/clock.ts';
-import { TaskReader } from '../wire/task.ts';
+import { TaskReader } from '../wire/native/task.ts';
 import type { Attachment } from './attachments.ts';
 import type { Delivery, Receiver } from './delivery.ts';
 import { caught } from './guarded.ts';

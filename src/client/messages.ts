@@ -1,10 +1,10 @@
 import { isUtf8 } from 'node:buffer';
-import { capabilityOf } from '../core/shard.ts';
+import { capabilityOf } from '../core/mailbox-name.ts';
 import { HubError, messageOf } from '../std/errors.ts';
 import { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { Progress, Result } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../wire/gen/agenthub/v1/task_pb.ts';
-import type { ReadTaskFields, TaskFields } from '../wire/task.ts';
+import type { ReadTaskFields, TaskFields } from '../wire/native/task.ts';
 import {
   bad,
   checkHeaders,

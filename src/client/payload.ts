@@ -1,5 +1,5 @@
 import { types } from 'node:util';
-import type { Answer } from '../wire/client-batch.ts';
+import type { Answer } from '../wire/native/client-batch.ts';
 import { name } from './checks.ts';
 import { stringifyJson } from './json.ts';
 

@@ -1,14 +1,14 @@
-import { ChurnMap } from '../std/churn-map.ts';
+import { ChurnMap } from '../std/collections/churn-map.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
-import { PublishWriter, withDuplicateChecks } from '../wire/client-batch.ts';
+import { PublishWriter, withDuplicateChecks } from '../wire/native/client-batch.ts';
 import type { PublishAck } from '../wire/gen/agenthub/v1/session_pb.ts';
-import { errorOfRefusal } from '../wire/status.ts';
+import { errorOfRefusal } from '../wire/native/status.ts';
 import { mayPass } from './failures.ts';
 import type { Durability, OutgoingTask } from './messages.ts';
 import { durabilityName } from './messages.ts';
-import type { Outbox } from './outbox.ts';
+import type { Outbox } from './send-buffer.ts';
 import { Stopwatch } from './stopwatch.ts';
 
 const SWEEP_MS = 500;

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
-import type { TaskInfo } from './browse.ts';
+import type { TaskInfo } from './task-query.ts';
 import { TaskFailedError } from './failures.ts';
 import { guarded } from './guarded.ts';
 import type { Expectation, Inbox } from './inbox.ts';
@@ -8,8 +8,8 @@ import type { Logger } from './logger.ts';
 import type { Cancellation, Durability, OutgoingTask, TaskProgress, TaskResult } from './messages.ts';
 import type { Retry, TaskHandle } from './publisher.ts';
 import type { TaskPoller } from './task-poller.ts';
-import type { Turns } from './turns.ts';
-import { EndWatch } from './watch-end.ts';
+import type { Turns } from './semaphore.ts';
+import { EndWatch } from './lost-result-detector.ts';
 
 /** Begins the names of requesters that have none. */
 export const NAMELESS = 'client-';

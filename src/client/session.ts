@@ -2,7 +2,7 @@ import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { backoff } from '../std/backoff.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
-import { encodeFrame } from '../wire/client-frame.ts';
+import { encodeFrame } from '../wire/native/client-frame.ts';
 import type {
   Abort,
   GoAway,
@@ -12,16 +12,16 @@ import type {
   Welcome,
 } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
-import type { DeliveryScan, ServerFrameVisitor } from '../wire/server-frame.ts';
-import { ServerFrameReader } from '../wire/server-frame.ts';
+import type { DeliveryScan, ServerFrameVisitor } from '../wire/native/server-frame.ts';
+import { ServerFrameReader } from '../wire/native/server-frame.ts';
 import { Attachments } from './attachments.ts';
-import { CancelCalls } from './calls.ts';
+import { CancelCalls } from './cancel-calls.ts';
 import type { Receiver } from './delivery.ts';
 import { Delivery, Leases } from './delivery.ts';
 import type { Link, Transport, UnaryMethod } from './link.ts';
 import type { Logger } from './logger.ts';
-import { Notes } from './notes.ts';
-import { Outbox } from './outbox.ts';
+import { Notes } from './lease-updates.ts';
+import { Outbox } from './send-buffer.ts';
 import { Pacer } from './pacer.ts';
 import type { PublisherLimits } from './publisher.ts';
 import { Publisher } from './publisher.ts';

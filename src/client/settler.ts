@@ -1,19 +1,19 @@
-import { ChurnMap } from '../std/churn-map.ts';
+import { ChurnMap } from '../std/collections/churn-map.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { clipped, HubError } from '../std/errors.ts';
-import type { Answer } from '../wire/client-batch.ts';
-import { SettleWriter } from '../wire/client-batch.ts';
-import type { ClientFrameVisitor, Ranges } from '../wire/client-frame.ts';
-import { ClientFrameReader, SettlementScan } from '../wire/client-frame.ts';
+import type { Answer } from '../wire/native/client-batch.ts';
+import { SettleWriter } from '../wire/native/client-batch.ts';
+import type { ClientFrameVisitor, Ranges } from '../wire/native/client-frame.ts';
+import { ClientFrameReader, SettlementScan } from '../wire/native/client-frame.ts';
 import type { SettleAck } from '../wire/gen/agenthub/v1/session_pb.ts';
-import { errorOfRefusal } from '../wire/status.ts';
+import { errorOfRefusal } from '../wire/native/status.ts';
 import { span } from './checks.ts';
 import type { Delivery, Leases } from './delivery.ts';
 import { mayPass } from './failures.ts';
 import type { Failure } from './handler-error.ts';
 import type { Logger } from './logger.ts';
-import type { Notes } from './notes.ts';
-import type { Outbox } from './outbox.ts';
+import type { Notes } from './lease-updates.ts';
+import type { Outbox } from './send-buffer.ts';
 
 const RETRY_MS = 200;
 

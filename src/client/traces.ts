@@ -1,9 +1,15 @@
 import type * as OpenTelemetryApi from '@opentelemetry/api';
 import type { Attributes, Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
 import { messageOf } from '../std/errors.ts';
-import type { Answer } from '../wire/client-batch.ts';
-import type { TraceContext } from '../wire/trace-context.ts';
-import { SpanNames, traceContextOf, traceHeaders, TRACEPARENT, TRACESTATE } from '../wire/trace-context.ts';
+import type { Answer } from '../wire/native/client-batch.ts';
+import type { TraceContext } from '../wire/native/trace-context.ts';
+import {
+  SpanNames,
+  traceContextOf,
+  traceHeaders,
+  TRACEPARENT,
+  TRACESTATE,
+} from '../wire/native/trace-context.ts';
 import type { OutgoingTask, ReceivedTask, TaskResult } from './messages.ts';
 
 /** The `@opentelemetry/api` module that the program has installed. */

@@ -1,7 +1,7 @@
-import { ChurnMap } from '../std/churn-map.ts';
+import { ChurnMap } from '../std/collections/churn-map.ts';
 import { HubError } from '../std/errors.ts';
 import type { Clock, Timer } from '../std/clock.ts';
-import { TaskReader } from '../wire/task.ts';
+import { TaskReader } from '../wire/native/task.ts';
 import type { Attachment } from './attachments.ts';
 import { count, names } from './checks.ts';
 import type { Delivery, Receiver } from './delivery.ts';
@@ -14,7 +14,7 @@ import { Prefetch } from './prefetch.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
 import type { ClientTraces, Processing } from './traces.ts';
-import { within } from './within.ts';
+import { within } from './timeout.ts';
 
 /** What a handler can do while it works on a task. */
 export interface TaskContext {

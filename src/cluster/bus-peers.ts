@@ -1,8 +1,8 @@
-import { ChurnMap } from '../std/churn-map.ts';
+import { ChurnMap } from '../std/collections/churn-map.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import { decodeAnswer, decodeQuestion, encodeAnswer, encodeQuestion } from '../wire/peer-message.ts';
+import { decodeAnswer, decodeQuestion, encodeAnswer, encodeQuestion } from '../wire/peer/peer-message.ts';
 import type { Bus, Heard } from './bus.ts';
 import type { Answerer, Peers } from './peers.ts';
 

@@ -1,6 +1,6 @@
-import type { PlacementRules } from '../core/placement.ts';
-import type { Layout } from '../core/pools.ts';
-import type { Epoch } from '../core/shard-state.ts';
+import type { PlacementRules } from '../core/placement/rules.ts';
+import type { Layout } from '../core/placement/pools.ts';
+import type { Epoch } from '../core/shard/state.ts';
 import type { HubError } from '../std/errors.ts';
 
 /** A broker of the cluster, as it described itself when it joined. */

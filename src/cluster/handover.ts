@@ -1,11 +1,11 @@
 import type { Clock, Timer } from '../std/clock.ts';
 import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import type { Want } from '../wire/cluster-documents.ts';
-import { readWant, writeWant } from '../wire/cluster-documents.ts';
+import type { Want } from '../wire/documents/cluster-documents.ts';
+import { readWant, writeWant } from '../wire/documents/cluster-documents.ts';
 import type { Bus, Heard } from './bus.ts';
-import type { Documents } from './documents.ts';
-import type { Pulses } from './pulses.ts';
+import type { Documents } from './metadata-cache.ts';
+import type { Pulses } from './failure-detector.ts';
 
 /**
  * Pause between two requests to the broker that serves a shard, and between two reads of the assignment, in

@@ -1,7 +1,7 @@
 import type { Clock } from '../std/clock.ts';
-import { ByteWriter } from '../wire/bytes.ts';
-import type { LinkHead, LinkName, LinkRole } from '../wire/link-frame.ts';
-import { LinkKind, setLinkCounts, writeLinkHead } from '../wire/link-frame.ts';
+import { ByteWriter } from '../wire/codec/bytes.ts';
+import type { LinkHead, LinkName, LinkRole } from '../wire/peer/link-frame.ts';
+import { LinkKind, setLinkCounts, writeLinkHead } from '../wire/peer/link-frame.ts';
 
 /** How often links check themselves, in milliseconds. They measure time in such turns. */
 export const TURN_MS = 250;

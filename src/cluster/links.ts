@@ -1,9 +1,9 @@
 import { backoff } from '../std/backoff.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
-import { ByteWriter } from '../wire/bytes.ts';
-import type { LinkName, LinkRole } from '../wire/link-frame.ts';
-import { LinkHead, LinkKind, writeLinkHead } from '../wire/link-frame.ts';
+import { ByteWriter } from '../wire/codec/bytes.ts';
+import type { LinkName, LinkRole } from '../wire/peer/link-frame.ts';
+import { LinkHead, LinkKind, writeLinkHead } from '../wire/peer/link-frame.ts';
 import type { Bus, Heard } from './bus.ts';
 import type { LinkListener } from './link.ts';
 import { Channel, TURN_MS } from './link.ts';

@@ -1,5 +1,5 @@
-import type { PlacementRules } from '../core/placement.ts';
-import type { Epoch } from '../core/shard-state.ts';
+import type { PlacementRules } from '../core/placement/rules.ts';
+import type { Epoch } from '../core/shard/state.ts';
 import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Assigned, Claim, Cluster, ClusterListener, Member } from './cluster.ts';

@@ -1,19 +1,19 @@
-import type { PlacementRules } from '../core/placement.ts';
-import type { Layout } from '../core/pools.ts';
-import { DEFAULT_POOL } from '../core/pools.ts';
-import type { Epoch } from '../core/shard-state.ts';
+import type { PlacementRules } from '../core/placement/rules.ts';
+import type { Layout } from '../core/placement/pools.ts';
+import { DEFAULT_POOL } from '../core/placement/pools.ts';
+import type { Epoch } from '../core/shard/state.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import { writeMember } from '../wire/cluster-documents.ts';
+import { writeMember } from '../wire/documents/cluster-documents.ts';
 import type { Bus } from './bus.ts';
 import type { Assigned, Claim, Cluster, ClusterListener, Member, Vitals } from './cluster.ts';
-import { Documents, memberKey } from './documents.ts';
+import { Documents, memberKey } from './metadata-cache.ts';
 import { Handover } from './handover.ts';
-import { Notices } from './notices.ts';
+import { Notices } from './change-notifier.ts';
 import { Pins } from './pins.ts';
-import { Proposer } from './proposer.ts';
-import { Pulses } from './pulses.ts';
+import { Proposer } from './coordinator.ts';
+import { Pulses } from './failure-detector.ts';
 import { Registration } from './registration.ts';
 import type { Store } from './store.ts';
 

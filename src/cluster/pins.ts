@@ -1,8 +1,8 @@
-import type { Assignment } from '../core/assignment.ts';
-import { poolOf, shardsOf } from '../core/pools.ts';
+import type { Assignment } from '../core/placement/assignment.ts';
+import { poolOf, shardsOf } from '../core/placement/pools.ts';
 import { HubError } from '../std/errors.ts';
 import type { Member } from './cluster.ts';
-import type { Documents } from './documents.ts';
+import type { Documents } from './metadata-cache.ts';
 
 /** Attempts to write a change if others write at the same time. */
 const ATTEMPTS = 5;

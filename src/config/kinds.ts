@@ -1,4 +1,4 @@
-import { withHttpScheme, withoutLogin } from '../std/address.ts';
+import { withHttpScheme, withoutLogin } from '../std/redact-url.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
 import type { LogLevel } from '../std/logger.ts';
 import { formatDuration, formatSize, parseDuration, parseSize } from './units.ts';

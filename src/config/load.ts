@@ -1,8 +1,8 @@
 import { availableParallelism, totalmem } from 'node:os';
-import { withoutLogin } from '../std/address.ts';
+import { withoutLogin } from '../std/redact-url.ts';
 import { envValue, parseBrokerAddresses } from '../std/broker-address.ts';
 import { HubError } from '../std/errors.ts';
-import { closest } from '../std/closest.ts';
+import { closest } from '../std/did-you-mean.ts';
 import { documentIn, writtenIn } from './document.ts';
 import { BROKER_FLAG, configKeys, ENV_PREFIX, FILE_ENV, FILE_FLAG } from './keys.ts';
 import type { ConfigKey } from './keys.ts';

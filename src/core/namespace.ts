@@ -1,4 +1,4 @@
-import { BROADCAST, checkMailbox, deadMailbox, replyMailbox, capabilityMailbox } from './shard.ts';
+import { BROADCAST, checkMailbox, deadMailbox, replyMailbox, capabilityMailbox } from './mailbox-name.ts';
 
 /*
  * A namespace is a part of a cluster whose agents, capabilities and tasks are invisible to the rest. Inside the

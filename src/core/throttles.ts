@@ -1,6 +1,6 @@
-import { Glob } from './glob.ts';
+import { Glob } from '../std/glob.ts';
 import { bareName } from './namespace.ts';
-import { laneOf } from './placement.ts';
+import { laneOf } from './placement/rules.ts';
 
 /** A limit on the pace of each matching mailbox. */
 export interface Throttle {

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { ChurnMap } from '../std/churn-map.ts';
+import { ChurnMap } from '../std/collections/churn-map.ts';
 import type { Clock } from '../std/clock.ts';
 import { HeaderDecoder } from './header-decoder.ts';
 import {

@@ -1,4 +1,4 @@
-import type { Pool } from '../core/pools.ts';
+import type { Pool } from '../core/placement/pools.ts';
 import type { BackoffOptions } from '../std/backoff.ts';
 import type { HubError } from '../std/errors.ts';
 

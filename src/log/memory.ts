@@ -1,5 +1,5 @@
 import type { Clock } from '../std/clock.ts';
-import { closed, full, MAX_RECORD_BYTES, refusal } from './admission.ts';
+import { closed, full, MAX_RECORD_BYTES, refusal } from './append-errors.ts';
 import { Follower } from './follower.ts';
 import type { Append, Extent, Fill, Log, LogReader, Reading, Subject } from './log.ts';
 

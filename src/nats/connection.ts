@@ -1,12 +1,12 @@
 import type { ConnectionOptions, NatsConnection, ServerInfo } from 'nats';
 import { Events } from 'nats';
-import { withoutLogin } from '../std/address.ts';
+import { withoutLogin } from '../std/redact-url.ts';
 import type { Logger } from '../std/logger.ts';
 import { parseNatsUrls } from '../std/nats-url.ts';
 import type { ShownToNats } from './credentials.ts';
 import { NatsCredentials } from './credentials.ts';
-import { natsFault } from './faults.ts';
-import { keepSteady } from './steady.ts';
+import { natsFault } from './errors.ts';
+import { keepSteady } from './client-patches.ts';
 import type { NatsTls } from './tls.ts';
 import { tlsOptions } from './tls.ts';
 

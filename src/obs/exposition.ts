@@ -3,8 +3,8 @@ import type { Metric } from 'prom-client';
 import type { Counter, Histogram } from './instruments.ts';
 import type { Metrics } from './metrics.ts';
 import type { ProcessProbe } from './process.ts';
-import { METRICS, TASK_STATUS } from './table.ts';
-import type { MetricName } from './table.ts';
+import { METRICS, TASK_STATUS } from './metric-definitions.ts';
+import type { MetricName } from './metric-definitions.ts';
 
 /** Values that the broker reads when Prometheus asks, instead of counting along. */
 export type GaugeName =

@@ -1,6 +1,6 @@
 import type { Clock } from '../std/clock.ts';
 import { Counter, Histogram, Labelled, Rate } from './instruments.ts';
-import { BATCH_BOUNDS, LATENCY_BOUNDS } from './table.ts';
+import { BATCH_BOUNDS, LATENCY_BOUNDS } from './metric-definitions.ts';
 
 /** Maximum number of values for labels that come from our own code; a guard against mistakes there. */
 const REASONS = 100;

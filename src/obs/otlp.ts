@@ -18,10 +18,10 @@ import {
   ParentBasedSampler,
   TraceIdRatioBasedSampler,
 } from '@opentelemetry/sdk-trace-base';
-import { withHttpScheme, withoutLogin } from '../std/address.ts';
+import { withHttpScheme, withoutLogin } from '../std/redact-url.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
-import type { TraceContext } from '../wire/trace-context.ts';
+import type { TraceContext } from '../wire/native/trace-context.ts';
 import type { Sampling, TracingSettings } from './otel-environment.ts';
 import type { Span, Spans, SpanStart } from './spans.ts';
 

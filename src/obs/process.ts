@@ -5,7 +5,7 @@ import { runInNewContext } from 'node:vm';
 import type { Clock } from '../std/clock.ts';
 import { Histogram, Rate } from './instruments.ts';
 import { type Memory, MemoryInUse } from './memory-in-use.ts';
-import { PAUSE_BOUNDS } from './table.ts';
+import { PAUSE_BOUNDS } from './metric-definitions.ts';
 
 /** How late timers fired, in seconds. */
 export interface Delay {

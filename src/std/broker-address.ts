@@ -1,4 +1,4 @@
-import { withoutLogin } from './address.ts';
+import { withoutLogin } from './redact-url.ts';
 import { HubError } from './errors.ts';
 
 /** Environment variables by name, such as `process.env`. */

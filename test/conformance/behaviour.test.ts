@@ -1,4 +1,4 @@
-import { shardOf } from '../../src/core/shard.ts';
+import { shardOf } from '../../src/core/mailbox-name.ts';
 import { TestBroker } from '../support/broker.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { until } from '../support/inbox.ts';

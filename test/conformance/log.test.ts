@@ -1,8 +1,8 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { DiskStorage } from '../../src/log/disk.ts';
-import { FileLog, type FileLogOptions } from '../../src/log/file.ts';
+import { DiskStorage } from '../../src/log/file/disk.ts';
+import { FileLog, type FileLogOptions } from '../../src/log/file/file-log.ts';
 import { MemoryLog } from '../../src/log/memory.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';

@@ -2,11 +2,11 @@
 import { expect, test } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
 import type { JetStreamManager, StreamConfig } from 'nats';
-import { bucketStream } from '../../src/cluster/nats-bucket.ts';
-import { POOLS } from '../../src/cluster/documents.ts';
-import { DEFAULT_POOL } from '../../src/core/pools.ts';
-import { streamName } from '../../src/log/jetstream-streams.ts';
-import { writePools } from '../../src/wire/cluster-documents.ts';
+import { bucketStream } from '../../src/cluster/nats/bucket.ts';
+import { POOLS } from '../../src/cluster/metadata-cache.ts';
+import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
+import { streamName } from '../../src/log/jetstream/provision.ts';
+import { writePools } from '../../src/wire/documents/cluster-documents.ts';
 import { brokers } from '../support/broker.ts';
 import { until } from '../support/inbox.ts';
 import { append, readAll, tasks } from '../support/log-reader.ts';

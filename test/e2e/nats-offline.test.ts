@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { configSchema } from '../../src/config/schema.ts';
-import { openFoundation } from '../../src/foundation.ts';
-import { streamName } from '../../src/log/jetstream-streams.ts';
+import { openFoundation } from '../../src/server/backend.ts';
+import { streamName } from '../../src/log/jetstream/provision.ts';
 import { until } from '../support/inbox.ts';
 import { append, readAll, tasks } from '../support/log-reader.ts';
 import { eventually, NatsFixtures, recordingLogger } from '../support/nats-fixtures.ts';

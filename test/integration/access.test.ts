@@ -9,7 +9,7 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { EventBus, TaskStatus } from '../../src/wire/gen/eventbus/eventbus_pb.ts';
-import { pathOf } from '../../src/wire/service.ts';
+import { pathOf } from '../../src/wire/native/service.ts';
 import { Agent } from '../support/agent.ts';
 import { TestBroker } from '../support/broker.ts';
 

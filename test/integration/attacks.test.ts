@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { pathOf } from '../../src/wire/service.ts';
+import { pathOf } from '../../src/wire/native/service.ts';
 import type { Hub, PublishOutcome } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import type { Flood } from '../support/floods.ts';

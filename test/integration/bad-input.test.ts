@@ -10,7 +10,7 @@ import type { Refusal } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { TaskSchema } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { EventBus, PublishTaskRequestSchema } from '../../src/wire/gen/eventbus/eventbus_pb.ts';
-import { identityMethod, pathOf } from '../../src/wire/service.ts';
+import { identityMethod, pathOf } from '../../src/wire/native/service.ts';
 import { Agent } from '../support/agent.ts';
 import type { TestBroker } from '../support/broker.ts';
 import { brokers, sharedBroker } from '../support/broker.ts';

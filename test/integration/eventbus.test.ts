@@ -4,7 +4,7 @@ import type { JsonObject } from '@bufbuild/protobuf';
 import { timestampFromMs } from '@bufbuild/protobuf/wkt';
 import type { ServiceError } from '@grpc/grpc-js';
 import { describe, expect, test } from '@jest/globals';
-import { TASK_TYPE } from '../../src/wire/eventbus.ts';
+import { TASK_TYPE } from '../../src/frontend/eventbus/translate.ts';
 import { Broker, TaskState } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
 import {

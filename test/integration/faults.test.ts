@@ -1,5 +1,5 @@
 import { expect, jest, test } from '@jest/globals';
-import { logFaults } from '../../src/edge/faults.ts';
+import { logFaults } from '../../src/obs/internal-errors.ts';
 import type { Logger } from '../../src/std/logger.ts';
 import { silent } from '../../src/std/logger.ts';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';

@@ -3,22 +3,22 @@ import { request as tlsRequest } from 'node:https';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { afterEach, describe, expect, test } from '@jest/globals';
-import type { HealthCheck } from '../../src/edge/health.ts';
-import { HttpEdge } from '../../src/edge/http.ts';
-import type { DrainStatus, HttpOptions, HttpParts } from '../../src/edge/http.ts';
-import type { TlsSource } from '../../src/edge/tls.ts';
+import type { HealthCheck } from '../../src/api/admin/health.ts';
+import { HttpEdge } from '../../src/transport/http/server.ts';
+import type { DrainStatus, HttpOptions, HttpParts } from '../../src/transport/http/server.ts';
+import type { TlsSource } from '../../src/transport/tls/reloader.ts';
 import { HubError } from '../../src/std/errors.ts';
 import type { Logger, LogThreshold } from '../../src/std/logger.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock } from '../../src/std/system.ts';
-import { readCapacity } from '../../src/wire/capacity.ts';
-import { readPlacementDocument } from '../../src/wire/placement-document.ts';
-import type { PlacementDocument } from '../../src/wire/placement-document.ts';
-import type { Capacity } from '../../src/wire/capacity.ts';
+import { readCapacity } from '../../src/wire/documents/capacity.ts';
+import { readPlacementDocument } from '../../src/wire/documents/placement-document.ts';
+import type { PlacementDocument } from '../../src/wire/documents/placement-document.ts';
+import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { SeededRandom } from '../support/random.ts';
 import { CERTIFICATE, KEY } from '../support/certificate.ts';
-import type { LockSettings } from '../support/door.ts';
-import { doorOf } from '../support/door.ts';
+import type { LockSettings } from '../support/ingress-fixture.ts';
+import { doorOf } from '../support/ingress-fixture.ts';
 
 const CAPACITY: Capacity = {
   broker: 'hub-0',

@@ -8,7 +8,7 @@ import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { unaryMethod } from '../../src/wire/service.ts';
+import { unaryMethod } from '../../src/wire/native/service.ts';
 import { Agent } from '../support/agent.ts';
 import { Authority } from '../support/authority.ts';
 import type { Settings, TestBroker } from '../support/broker.ts';

@@ -9,7 +9,7 @@ import { natsPublicKey, newNatsSeed } from '../../src/std/nkeys.ts';
 import { systemClock } from '../../src/std/system.ts';
 import type { TaskView } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { natsPermissions, natsPermissionsText } from '../../src/wire/nats-permissions.ts';
+import { natsPermissions, natsPermissionsText } from '../../operator/plan/nats/permissions.ts';
 import { until } from '../support/inbox.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';
 import { CliProcess, ServeProcess } from '../support/serve.ts';

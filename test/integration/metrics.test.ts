@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { METRICS } from '../../src/obs/table.ts';
+import { METRICS } from '../../src/obs/metric-definitions.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Agent } from '../support/agent.ts';
 import type { TestBroker } from '../support/broker.ts';

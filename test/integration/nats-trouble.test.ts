@@ -13,7 +13,7 @@ import { NatsServer } from '../support/nats-server.ts';
 import { startProxy } from '../support/proxy.ts';
 import { TestTerminal } from '../support/terminal.ts';
 import { connectNats as connectBroker, watchConnection } from '../../src/nats/connection.ts';
-import { natsPermissions, natsPermissionsText } from '../../src/wire/nats-permissions.ts';
+import { natsPermissions, natsPermissionsText } from '../../operator/plan/nats/permissions.ts';
 import { silent } from '../../src/std/logger.ts';
 
 const LARGE = 'x'.repeat(200_000);

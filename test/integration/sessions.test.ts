@@ -6,7 +6,7 @@ import { CancelOutcome, Durability } from '../../src/wire/gen/agenthub/v1/sessio
 import type { TaskSchema } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome, Priority } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { systemClock } from '../../src/std/system.ts';
-import { leaseHashOf } from '../../src/wire/lease.ts';
+import { leaseHashOf } from '../../src/wire/native/lease.ts';
 import { Agent } from '../support/agent.ts';
 import type { Settings, TestBroker } from '../support/broker.ts';
 import { brokers } from '../support/broker.ts';

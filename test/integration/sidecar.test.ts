@@ -6,7 +6,7 @@ import type { IncomingHttpHeaders } from 'node:http2';
 import { connect } from 'node:net';
 import { expect, test } from '@jest/globals';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import { pathOf } from '../../src/wire/service.ts';
+import { pathOf } from '../../src/wire/native/service.ts';
 import { sharedBroker } from '../support/broker.ts';
 
 const LOCAL = '127.0.0.1';

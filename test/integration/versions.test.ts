@@ -1,10 +1,10 @@
 import { expect, test } from '@jest/globals';
-import { DiskStorage } from '../../src/log/disk.ts';
-import { FileLog } from '../../src/log/file.ts';
+import { DiskStorage } from '../../src/log/file/disk.ts';
+import { FileLog } from '../../src/log/file/file-log.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock } from '../../src/std/system.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { OwnerRecordWriter } from '../../src/wire/owner-record.ts';
+import { OwnerRecordWriter } from '../../src/wire/records/owner-record.ts';
 import { brokers } from '../support/broker.ts';
 
 const hub = brokers();

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { parse, stringify } from 'yaml';
-import type { AlertRule } from '../../operator/plan/alerts.ts';
-import { ALERTS, alertRules } from '../../operator/plan/alerts.ts';
+import type { AlertRule } from '../../operator/plan/resources/alerts.ts';
+import { ALERTS, alertRules } from '../../operator/plan/resources/alerts.ts';
 
 const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');

@@ -1,8 +1,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import type { AlertRule } from '../../operator/plan/alerts.ts';
-import { ALERTS, alertRules } from '../../operator/plan/alerts.ts';
+import type { AlertRule } from '../../operator/plan/resources/alerts.ts';
+import { ALERTS, alertRules } from '../../operator/plan/resources/alerts.ts';
 import { DASHBOARDS } from '../../tools/dashboards/all.ts';
 import { filled } from '../../tools/dashboards/dashboard.ts';
 import type { Dashboard, Panel } from '../../tools/dashboards/dashboard.ts';

@@ -6,13 +6,13 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { CONFIG_FILE } from '../../operator/plan/resources/broker-config.ts';
 import { plan } from '../../operator/plan/plan.ts';
-import { HttpPods } from '../../operator/pods.ts';
-import type { PodAddress } from '../../operator/pods.ts';
+import { HttpPods } from '../../operator/controller/broker-client.ts';
+import type { PodAddress } from '../../operator/controller/broker-client.ts';
 import { connect } from '../../src/client/index.ts';
 import { loadConfig } from '../../src/config/load.ts';
-import { accessWarnings } from '../../src/edge/access-warnings.ts';
-import { startEmbedded } from '../../src/embedded.ts';
-import type { Embedded } from '../../src/embedded.ts';
+import { accessWarnings } from '../../src/auth/warnings.ts';
+import { startEmbedded } from '../../src/server/server.ts';
+import type { Embedded } from '../../src/server/server.ts';
 import { silent } from '../../src/std/logger.ts';
 import { cluster, unmade } from './plan/support.ts';
 

@@ -1,9 +1,9 @@
 import type { Broker } from '../../src/broker/broker.ts';
-import type { Admission } from '../../src/edge/calls.ts';
-import type { TaskFinder } from '../../src/edge/task-finder.ts';
-import { ANONYMOUS } from '../../src/trust/principal.ts';
-import { Names } from '../../src/wire/names.ts';
-import { Rights } from '../../src/trust/rights.ts';
+import type { Admission } from '../../src/auth/access-control.ts';
+import type { TaskFinder } from '../../src/api/tasks/lookup.ts';
+import { ANONYMOUS } from '../../src/auth/policy/principal.ts';
+import { Names } from '../../src/wire/native/namespace-mapper.ts';
+import { Rights } from '../../src/auth/policy/permissions.ts';
 
 const rights = Rights.of(ANONYMOUS, undefined);
 

@@ -23,7 +23,7 @@ import type {
 import { ClientFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Progress } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TaskSchema } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { serviceDefinition } from '../../src/wire/service.ts';
+import { serviceDefinition } from '../../src/wire/native/service.ts';
 import type { TestBroker } from './broker.ts';
 import { Inbox } from './inbox.ts';
 

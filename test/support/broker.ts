@@ -7,10 +7,10 @@ import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll } from '@jest/globals';
 import { configSchema } from '../../src/config/schema.ts';
-import type { Embedded } from '../../src/embedded.ts';
-import { startEmbedded } from '../../src/embedded.ts';
+import type { Embedded } from '../../src/server/server.ts';
+import { startEmbedded } from '../../src/server/server.ts';
 import { silent } from '../../src/std/logger.ts';
-import { identityMethod, pathOf, serviceDefinition } from '../../src/wire/service.ts';
+import { identityMethod, pathOf, serviceDefinition } from '../../src/wire/native/service.ts';
 import { Inbox } from './inbox.ts';
 
 /** Keys of the configuration that a test sets, written as in a configuration file. */

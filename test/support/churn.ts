@@ -1,5 +1,5 @@
-import type { Assignable, Assignment } from '../../src/core/assignment.ts';
-import { assign, UNASSIGNED } from '../../src/core/assignment.ts';
+import type { Assignable, Assignment } from '../../src/core/placement/assignment.ts';
+import { assign, UNASSIGNED } from '../../src/core/placement/assignment.ts';
 import { SeededRandom } from './random.ts';
 
 /** What a change of the brokers did to the shards. */

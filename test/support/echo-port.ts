@@ -9,8 +9,8 @@ import type { ConnectionOptions } from '../../src/grpc/connection.ts';
 import { Connection } from '../../src/grpc/connection.ts';
 import type { Clock } from '../../src/std/clock.ts';
 import { systemClock } from '../../src/std/system.ts';
-import { identityMethod } from '../../src/wire/service.ts';
-import { statusOf } from '../../src/wire/status.ts';
+import { identityMethod } from '../../src/wire/native/service.ts';
+import { statusOf } from '../../src/wire/native/status.ts';
 import { CERTIFICATE, KEY } from './certificate.ts';
 import { until } from './inbox.ts';
 

@@ -20,7 +20,7 @@ import {
   ServerFrameSchema,
 } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { ResultSchema, TaskSchema } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { LEASE_BYTES } from '../../src/wire/lease.ts';
+import { LEASE_BYTES } from '../../src/wire/native/lease.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
 

@@ -1,15 +1,15 @@
-import { assign, UNASSIGNED } from '../../src/core/assignment.ts';
-import type { Assignment } from '../../src/core/assignment.ts';
-import type { PlacementRules } from '../../src/core/placement.ts';
-import { NO_RULES } from '../../src/core/pools.ts';
+import { assign, UNASSIGNED } from '../../src/core/placement/assignment.ts';
+import type { Assignment } from '../../src/core/placement/assignment.ts';
+import type { PlacementRules } from '../../src/core/placement/rules.ts';
+import { NO_RULES } from '../../src/core/placement/pools.ts';
 import { HubError } from '../../src/std/errors.ts';
-import type { Capacity } from '../../src/wire/capacity.ts';
-import type { PlacementDocument } from '../../src/wire/placement-document.ts';
+import type { Capacity } from '../../src/wire/documents/capacity.ts';
+import type { PlacementDocument } from '../../src/wire/documents/placement-document.ts';
 import type { KubeObject } from '../../operator/api/object.ts';
 import type { Kube } from '../../operator/kube/kube.ts';
-import type { DrainAnswer, PodObject } from '../../operator/plan/pods.ts';
-import { formatTime } from '../../operator/plan/words.ts';
-import type { PodAddress, Pods } from '../../operator/pods.ts';
+import type { DrainAnswer, PodObject } from '../../operator/plan/pod-view.ts';
+import { formatTime } from '../../operator/plan/format.ts';
+import type { PodAddress, Pods } from '../../operator/controller/broker-client.ts';
 import { POD, STATEFUL_SET } from './kube-objects.ts';
 
 interface Template {

@@ -1,5 +1,5 @@
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { pathOf } from '../../src/wire/service.ts';
+import { pathOf } from '../../src/wire/native/service.ts';
 import type { RawConnection } from './http2.ts';
 import {
   ACK,

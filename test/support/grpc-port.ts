@@ -1,5 +1,5 @@
-import type { GrpcOptions, GrpcParts, Service } from '../../src/edge/server.ts';
-import { GrpcEdge } from '../../src/edge/server.ts';
+import type { GrpcOptions, GrpcParts, Service } from '../../src/transport/grpc/server.ts';
+import { GrpcEdge } from '../../src/transport/grpc/server.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';
 

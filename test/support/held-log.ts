@@ -1,7 +1,7 @@
 import type { Append, Extent, Fill, Log, Reading } from '../../src/log/log.ts';
 import { HubError } from '../../src/std/errors.ts';
-import { type Posting, readOwner } from '../../src/wire/owner-record.ts';
-import { TextCache } from '../../src/wire/text-cache.ts';
+import { type Posting, readOwner } from '../../src/wire/records/owner-record.ts';
+import { TextCache } from '../../src/wire/codec/text-cache.ts';
 
 type Done = Parameters<Log['append']>[2];
 

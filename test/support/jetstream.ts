@@ -1,5 +1,5 @@
-import type { JetStreamLogOptions } from '../../src/log/jetstream.ts';
-import { JetStreamLog } from '../../src/log/jetstream.ts';
+import type { JetStreamLogOptions } from '../../src/log/jetstream/jetstream-log.ts';
+import { JetStreamLog } from '../../src/log/jetstream/jetstream-log.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';
 

@@ -13,7 +13,7 @@ import {
 } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Task } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { errorOfRefusal } from '../../src/wire/status.ts';
+import { errorOfRefusal } from '../../src/wire/native/status.ts';
 import { FakeBroker, FakeLink, leaseNo } from './fake-broker.ts';
 import { SeededRandom } from './random.ts';
 

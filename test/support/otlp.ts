@@ -3,7 +3,7 @@ import type { Server } from 'node:http';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { gunzipSync } from 'node:zlib';
-import { Scanner } from '../../src/wire/scanner.ts';
+import { Scanner } from '../../src/wire/codec/scanner.ts';
 import { until } from './inbox.ts';
 
 /** A span, as it was exported. */

@@ -1,12 +1,12 @@
 import type { OwnerOptions } from '../../src/broker/owner/owner.ts';
-import { Atlas } from '../../src/core/atlas.ts';
+import { Atlas } from '../../src/core/placement/shard-map.ts';
 import { Metrics } from '../../src/obs/metrics.ts';
 import { silent } from '../../src/std/logger.ts';
-import { Tick } from '../../src/broker/owner/tick.ts';
-import { Trials } from '../../src/broker/owner/trials.ts';
-import { Turns } from '../../src/broker/turns.ts';
+import { Tick } from '../../src/broker/owner/group-commit.ts';
+import { Trials } from '../../src/broker/owner/poison-detector.ts';
+import { Turns } from '../../src/broker/owner/namespace-scheduler.ts';
 import { Throttles } from '../../src/core/throttles.ts';
-import { TextCache } from '../../src/wire/text-cache.ts';
+import { TextCache } from '../../src/wire/codec/text-cache.ts';
 import { SeededRandom } from './random.ts';
 
 /**

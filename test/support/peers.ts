@@ -1,7 +1,7 @@
 import type { Claim, Cluster, Member, Vitals } from '../../src/cluster/cluster.ts';
 import type { Answerer, Peers } from '../../src/cluster/peers.ts';
-import type { Pools } from '../../src/core/pools.ts';
-import { NO_RULES } from '../../src/core/pools.ts';
+import type { Pools } from '../../src/core/placement/pools.ts';
+import { NO_RULES } from '../../src/core/placement/pools.ts';
 import type { Clock } from '../../src/std/clock.ts';
 import { HubError, toHubError } from '../../src/std/errors.ts';
 

@@ -1,8 +1,8 @@
-import { decideScale } from '../../operator/plan/scale.ts';
-import type { ScaleInput } from '../../operator/plan/scale.ts';
+import { decideScale } from '../../operator/plan/autoscale/recommender.ts';
+import type { ScaleInput } from '../../operator/plan/autoscale/recommender.ts';
 import type { ScalingStatus } from '../../operator/api/status.ts';
-import { assign, UNASSIGNED } from '../../src/core/assignment.ts';
-import type { Capacity } from '../../src/wire/capacity.ts';
+import { assign, UNASSIGNED } from '../../src/core/placement/assignment.ts';
+import type { Capacity } from '../../src/wire/documents/capacity.ts';
 
 /** The load at one time of the day. */
 export interface Moment {

@@ -1,5 +1,5 @@
-import type { ShardState } from '../../src/core/shard-state.ts';
-import { Kind, orderOf } from '../../src/core/task-table.ts';
+import type { ShardState } from '../../src/core/shard/state.ts';
+import { Kind, orderOf } from '../../src/core/shard/task-table.ts';
 
 /** The fields of a task that matter to a test. */
 export interface Sketch {

@@ -3,7 +3,7 @@ import type { MembershipOptions } from '../../src/cluster/membership.ts';
 import { Membership } from '../../src/cluster/membership.ts';
 import type { HubError } from '../../src/std/errors.ts';
 import { silent } from '../../src/std/logger.ts';
-import { readAssignment } from '../../src/wire/cluster-documents.ts';
+import { readAssignment } from '../../src/wire/documents/cluster-documents.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
 import { Life } from './sim/life.ts';

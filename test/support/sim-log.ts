@@ -1,4 +1,4 @@
-import { FileLog, type FileLogOptions } from '../../src/log/file.ts';
+import { FileLog, type FileLogOptions } from '../../src/log/file/file-log.ts';
 import type { Append, Log } from '../../src/log/log.ts';
 import type { HubError } from '../../src/std/errors.ts';
 import { silent } from '../../src/std/logger.ts';

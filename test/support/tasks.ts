@@ -1,12 +1,12 @@
-import { idKey } from '../../src/core/id-hash.ts';
-import { Kind } from '../../src/core/task-table.ts';
-import { ByteWriter } from '../../src/wire/bytes.ts';
-import { Ranges } from '../../src/wire/client-frame.ts';
-import { encodeEntry } from '../../src/wire/entry.ts';
-import { TaskScan } from '../../src/wire/envelope.ts';
-import { type TaskFields, writeTask } from '../../src/wire/task.ts';
-import { TasksRecordWriter } from '../../src/wire/tasks-record.ts';
-import { TextCache } from '../../src/wire/text-cache.ts';
+import { idKey } from '../../src/std/hash/id-hash.ts';
+import { Kind } from '../../src/core/shard/task-table.ts';
+import { ByteWriter } from '../../src/wire/codec/bytes.ts';
+import { Ranges } from '../../src/wire/native/client-frame.ts';
+import { encodeEntry } from '../../src/wire/records/entry.ts';
+import { TaskScan } from '../../src/wire/native/task-scan.ts';
+import { type TaskFields, writeTask } from '../../src/wire/native/task.ts';
+import { TasksRecordWriter } from '../../src/wire/records/tasks-record.ts';
+import { TextCache } from '../../src/wire/codec/text-cache.ts';
 
 const TAG = 7;
 

@@ -5,7 +5,7 @@ import ts from 'typescript-eslint';
 const PURE = [
   'src/std/**/*.ts',
   'src/core/**/*.ts',
-  'src/trust/**/*.ts',
+  'src/auth/policy/**/*.ts',
   'src/wire/**/*.ts',
   'operator/plan/**/*.ts',
 ];
@@ -16,9 +16,9 @@ const SYSTEM = 'src/std/system.ts';
 /** Files that put the parts together, read the environment and handle signals. */
 const ROOTS = [
   'src/cli/**/*.ts',
-  'src/workers/**/*.ts',
-  'src/main.ts',
-  'src/embedded.ts',
+  'src/server/processes/**/*.ts',
+  'src/server/logger.ts',
+  'src/server/server.ts',
   'operator/main.ts',
 ];
 

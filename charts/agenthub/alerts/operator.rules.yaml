@@ -1,4 +1,4 @@
-# Written by tools/generate-alerts.ts from operator/plan/alerts.ts; make generate writes it again.
+# Written by tools/generate-alerts.ts from operator/plan/resources/alerts.ts; make generate writes it again.
 groups:
   - name: agenthub.operator
     rules:

@@ -1,5 +1,5 @@
 import { stringify } from 'yaml';
-import { DEFAULT_POOL } from '../../../src/core/pools.ts';
+import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
 import type { BrokerClusterSpec, PoolSpec } from '../../api/spec.ts';
 import type { Context } from '../context.ts';
 import {
@@ -12,8 +12,8 @@ import {
   PORTS,
   shardsOf,
 } from '../context.ts';
-import { fingerprint } from '../fingerprint.ts';
-import { overlay } from '../overlay.ts';
+import { fingerprint } from './hash.ts';
+import { overlay } from './strategic-merge.ts';
 import { child, configName } from './child.ts';
 import type { Child } from './child.ts';
 

@@ -15,9 +15,9 @@ import {
   workerPorts,
 } from '../context.ts';
 import type { Context } from '../context.ts';
-import { fingerprint } from '../fingerprint.ts';
-import { NATS_KEYS } from '../nats-keys.ts';
-import { overlay } from '../overlay.ts';
+import { fingerprint } from './hash.ts';
+import { NATS_KEYS } from '../nats/keys.ts';
+import { overlay } from './strategic-merge.ts';
 import { brokerConfig, CONFIG_FILE, ending, FILES } from './broker-config.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';

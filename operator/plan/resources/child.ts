@@ -3,7 +3,7 @@ import type { BrokerCluster } from '../../api/brokercluster.ts';
 import type { KubeObject } from '../../api/object.ts';
 import { labels, podPatches } from '../context.ts';
 import type { Component } from '../context.ts';
-import { fingerprint } from '../fingerprint.ts';
+import { fingerprint } from './hash.ts';
 
 /** A child object in its desired state, with only the fields that the operator manages. */
 export interface Child extends KubeObject {

@@ -1,4 +1,4 @@
-import { alertRules } from '../alerts.ts';
+import { alertRules } from './alerts.ts';
 import type { Context } from '../context.ts';
 import { INTERNAL_KEYS, LABEL, nameOf, selector } from '../context.ts';
 import { child } from './child.ts';

@@ -1,7 +1,7 @@
 import type { Context } from '../context.ts';
 import { nameOf, NATS_PORTS, NATS_PREFIX } from '../context.ts';
-import { natsPermissions, natsPermissionsText } from '../../../src/wire/nats-permissions.ts';
-import { natsDisk } from '../nats-volumes.ts';
+import { natsPermissions, natsPermissionsText } from '../nats/permissions.ts';
+import { natsDisk } from '../nats/volumes.ts';
 import { parseQuantity } from '../quantity.ts';
 import { natsHosts } from './broker-config.ts';
 import { child, configName } from './child.ts';

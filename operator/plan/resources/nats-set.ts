@@ -1,8 +1,8 @@
 import { IMAGE, labels, nameOf, NATS_PORTS, podPatches, RESTART, REVISION, selector } from '../context.ts';
 import type { Context } from '../context.ts';
-import { fingerprint } from '../fingerprint.ts';
-import { NATS_VOLUME } from '../nats-volumes.ts';
-import { overlay } from '../overlay.ts';
+import { fingerprint } from './hash.ts';
+import { NATS_VOLUME } from '../nats/volumes.ts';
+import { overlay } from './strategic-merge.ts';
 import { parseQuantity } from '../quantity.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';

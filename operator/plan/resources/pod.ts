@@ -1,6 +1,6 @@
 import type { BrokerClusterSpec, PoolSpec } from '../../api/spec.ts';
 import { USER_ID } from '../context.ts';
-import { overlay } from '../overlay.ts';
+import { overlay } from './strategic-merge.ts';
 
 /** The security context of a pod, as required by the restricted Pod Security Standard. */
 export const POD_SECURITY = {

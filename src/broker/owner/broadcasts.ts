@@ -1,13 +1,13 @@
 import { namespaceOf } from '../../core/namespace.ts';
-import type { ShardState } from '../../core/shard-state.ts';
-import { Outcome } from '../../core/shard-state.ts';
-import type { Subscriptions } from '../../core/subscription.ts';
-import { Flag, Kind, State } from '../../core/task-table.ts';
-import { entryLength } from '../../wire/entry.ts';
-import type { Agenda } from './agenda.ts';
+import type { ShardState } from '../../core/shard/state.ts';
+import { Outcome } from '../../core/shard/state.ts';
+import type { Subscriptions } from '../../core/shard/subscription.ts';
+import { Flag, Kind, State } from '../../core/shard/task-table.ts';
+import { entryLength } from '../../wire/records/entry.ts';
+import type { Agenda } from './task-timers.ts';
 import type { Consumer } from './consumer.ts';
-import { Decided, type Decisions } from './decisions.ts';
-import type { Endings } from './endings.ts';
+import { Decided, type Decisions } from './uncommitted.ts';
+import type { Endings } from './transitions.ts';
 import type { Journal } from './journal.ts';
 
 /** Maximum number of copies in one operation. */

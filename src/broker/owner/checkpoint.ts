@@ -1,7 +1,7 @@
-import type { Awaited } from '../../core/awaiting.ts';
-import type { ShardState } from '../../core/shard-state.ts';
-import { ByteReader, ByteWriter } from '../../wire/bytes.ts';
-import type { CheckpointPart } from '../../wire/owner-record.ts';
+import type { Awaited } from '../../core/shard/pending-replies.ts';
+import type { ShardState } from '../../core/shard/state.ts';
+import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
+import type { CheckpointPart } from '../../wire/records/owner-record.ts';
 
 /**
  * What cutting the log would forget, as of a sequence number: known ids, duplicates, marks of the outbox, requesters.

@@ -1,4 +1,4 @@
-import type { Epoch } from '../../core/shard-state.ts';
+import type { Epoch } from '../../core/shard/state.ts';
 import type { Log } from '../../log/log.ts';
 import { backoffFor } from '../../log/log.ts';
 import type { Metrics } from '../../obs/metrics.ts';
@@ -6,7 +6,7 @@ import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { type HubError, retryable } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import type { OwnerRecordWriter } from '../../wire/owner-record.ts';
+import type { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
 
 /** One in this many attempts is logged, which is at most every ten seconds. */
 const REPORT_TRIES = 60;

@@ -1,11 +1,11 @@
-import type { Epoch } from '../../core/shard-state.ts';
+import type { Epoch } from '../../core/shard/state.ts';
 import type { Timer } from '../../std/clock.ts';
 import type { FencedAppendsOptions } from './fenced-appends.ts';
 import { FencedAppends } from './fenced-appends.ts';
-import type { DecidedLease } from './lease-queue.ts';
-import { LeaseQueue } from './lease-queue.ts';
-import type { Tick } from './tick.ts';
-import { OwnerRecordWriter } from '../../wire/owner-record.ts';
+import type { DecidedLease } from './pending-leases.ts';
+import { LeaseQueue } from './pending-leases.ts';
+import type { Tick } from './group-commit.ts';
+import { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
 
 /** When a record has reached about this size, another one is begun, in bytes. */
 const RECORD_BYTES = 192 * 1024;

@@ -1,15 +1,15 @@
-import type { IdKey } from '../../core/id-hash.ts';
-import type { ShardState } from '../../core/shard-state.ts';
-import { Flag, Kind, NONE } from '../../core/task-table.ts';
-import { runId, Timetable } from '../../core/timetable.ts';
+import type { IdKey } from '../../std/hash/id-hash.ts';
+import type { ShardState } from '../../core/shard/state.ts';
+import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
+import { runId, Timetable } from '../../core/cron.ts';
 import type { Logger } from '../../std/logger.ts';
-import { encodeEntry, entryBody, entryHash, entryHead, entryMaxAttempts } from '../../wire/entry.ts';
-import { LAST_MS, runOf, taskHash } from '../../wire/envelope.ts';
-import { Decided, type Decisions } from './decisions.ts';
-import { factsOf } from './facts.ts';
-import type { Holders } from './holders.ts';
+import { encodeEntry, entryBody, entryHash, entryHead, entryMaxAttempts } from '../../wire/records/entry.ts';
+import { LAST_MS, runOf, taskHash } from '../../wire/native/task-scan.ts';
+import { Decided, type Decisions } from './uncommitted.ts';
+import { factsOf } from './task-fields.ts';
+import type { Holders } from './lease-table.ts';
 import type { Journal } from './journal.ts';
-import type { Parcels } from './parcels.ts';
+import type { Parcels } from './outbox-writer.ts';
 
 /** What a run takes over from its schedule. */
 const INHERITED = Flag.answers | Flag.runLimit;

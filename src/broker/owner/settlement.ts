@@ -1,8 +1,8 @@
-import { textOf } from '../../wire/bytes.ts';
-import type { SettlementScan } from '../../wire/client-frame.ts';
-import { Verdict } from '../../wire/client-frame.ts';
-import type { Lease } from '../../wire/lease.ts';
-import type { ResultPayload } from '../../wire/result.ts';
+import { textOf } from '../../wire/codec/bytes.ts';
+import type { SettlementScan } from '../../wire/native/client-frame.ts';
+import { Verdict } from '../../wire/native/client-frame.ts';
+import type { Lease } from '../../wire/native/lease.ts';
+import type { ResultPayload } from '../../wire/native/result.ts';
 import type { Owner } from './owner.ts';
 
 /**

@@ -1,9 +1,9 @@
-import type { ShardState } from '../../core/shard-state.ts';
+import type { ShardState } from '../../core/shard/state.ts';
 import type { Pace } from '../../core/throttles.ts';
 import { Starts, Throttles } from '../../core/throttles.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
-import type { LeaseName } from '../../wire/lease.ts';
-import type { Holders } from './holders.ts';
+import type { LeaseName } from '../../wire/native/lease.ts';
+import type { Holders } from './lease-table.ts';
 
 /**
  * When there are this many gates, those of mailboxes that are gone are removed if they have nothing to remember; then

@@ -1,7 +1,7 @@
-import { ChurnMap } from '../../std/churn-map.ts';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
-import type { Relayed } from './relayed.ts';
+import type { Relayed } from './relayed-session.ts';
 
 /** When an owner could not take a settlement, it is sent again after this time, in milliseconds. */
 const AGAIN_MS = 100;

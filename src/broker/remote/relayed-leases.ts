@@ -1,7 +1,7 @@
-import { ChurnMap } from '../../std/churn-map.ts';
-import type { LeaseName } from '../../wire/lease.ts';
-import { nameOf } from '../../wire/lease.ts';
-import type { Seat } from '../seat.ts';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
+import type { LeaseName } from '../../wire/native/lease.ts';
+import { nameOf } from '../../wire/native/lease.ts';
+import type { Seat } from '../sessions/binding.ts';
 
 /** Counts the leases that arrive for any session. {@link RelayedLeases.compare} uses this as its time. */
 export interface Arrivals {

@@ -1,17 +1,17 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import type { Link } from '../../cluster/link.ts';
-import type { Epoch } from '../../core/shard-state.ts';
+import type { Epoch } from '../../core/shard/state.ts';
 import type { HubError } from '../../std/errors.ts';
-import type { Delivery } from '../../wire/delivery.ts';
-import { EdgeOps } from '../../wire/edge-ops.ts';
+import type { Delivery } from '../../wire/native/delivery.ts';
+import { EdgeOps } from '../../wire/peer/gateway-ops.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { Lease, LeaseName } from '../../wire/lease.ts';
-import { SUSPECT_SLOT } from '../../wire/lease.ts';
-import type { OwnerVisitor } from '../../wire/owner-ops.ts';
-import { OwnerOpsReader } from '../../wire/owner-ops.ts';
+import type { Lease, LeaseName } from '../../wire/native/lease.ts';
+import { SUSPECT_SLOT } from '../../wire/native/lease.ts';
+import type { OwnerVisitor } from '../../wire/peer/owner-ops.ts';
+import { OwnerOpsReader } from '../../wire/peer/owner-ops.ts';
 import type { PendingSettlement, PendingSettlements, Settler } from './pending-settlements.ts';
-import type { Relayed } from './relayed.ts';
-import type { Seat } from '../seat.ts';
+import type { Relayed } from './relayed-session.ts';
+import type { Seat } from '../sessions/binding.ts';
 
 /** Receives what owners on other brokers say. */
 export interface Hearer {

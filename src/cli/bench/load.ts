@@ -1,10 +1,10 @@
 import type { BatchWorker, Delivery, Hub } from '../../client/index.ts';
 import { PRIORITIES } from '../../client/messages.ts';
-import { replyMailbox } from '../../core/shard.ts';
+import { replyMailbox } from '../../core/mailbox-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { retryable } from '../../std/errors.ts';
-import { Scanner } from '../../wire/scanner.ts';
+import { Scanner } from '../../wire/codec/scanner.ts';
 import { Ledger } from './ledger.ts';
 import type { BenchPlan } from './plan.ts';
 import { due, dueAt } from './plan.ts';

@@ -1,7 +1,7 @@
 import { buffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { advice, token as tokenKind } from '../../config/kinds.ts';
-import { hashedToken } from '../../edge/tokens.ts';
+import { hashedToken } from '../../auth/tokens.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
 import { textIn } from '../../std/text.ts';
 import type { Cli } from '../cli.ts';

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { Command } from 'commander';
-import { hashedToken, isPlainWord } from '../../edge/tokens.ts';
+import { hashedToken, isPlainWord } from '../../auth/tokens.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import { deadMailbox, livingMailbox } from '../../core/shard.ts';
+import { deadMailbox, livingMailbox } from '../../core/mailbox-name.ts';
 import type { Cli } from '../cli.ts';
-import { hintAtCapability } from '../meant.ts';
+import { hintAtCapability } from '../suggestions.ts';
 import { examples, whole } from '../options.ts';
 import { limited } from '../paged.ts';
 import { listTasks, showTasks } from '../tasks.ts';

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { deadMailbox, livingMailbox } from '../../core/shard.ts';
+import { deadMailbox, livingMailbox } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';

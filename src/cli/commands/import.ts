@@ -1,22 +1,22 @@
 import type { Command } from 'commander';
 import { loadConfig } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
-import type { BrokerProcess } from '../../embedded.ts';
-import { hasLog, shardsOf } from '../../log/disk.ts';
+import type { BrokerProcess } from '../../server/server.ts';
+import { hasLog, shardsOf } from '../../log/file/disk.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError, retryable, toHubError } from '../../std/errors.ts';
 import { silent } from '../../std/logger.ts';
 import { tuneV8 } from '../../std/system.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { errorOfRefusal } from '../../wire/status.ts';
+import { errorOfRefusal } from '../../wire/native/status.ts';
 import type { Caller } from '../caller.ts';
 import type { Cli } from '../cli.ts';
 import { globalFlags } from '../cli.ts';
 import { aborted } from '../terminal.ts';
 import { BadOutcome } from '../failure.ts';
 import { count } from '../format.ts';
-import { createLogger } from '../logger.ts';
+import { createLogger } from '../../server/logger.ts';
 import { addConfigFlags, examples } from '../options.ts';
 import { note } from '../output.ts';
 import { Progress } from '../progress.ts';
@@ -128,7 +128,7 @@ async function sourceOf(config: Config): Promise<Config> {
       field: 'data.log',
     });
   if (data.log === 'jetstream') {
-    const { jetStreamLogAt } = await import('../../log/jetstream.ts');
+    const { jetStreamLogAt } = await import('../../log/jetstream/jetstream-log.ts');
     const made = await jetStreamLogAt({ ...nats, prefix: nats.streamPrefix, logger: silent });
     if (made) {
       const { shards, ...copies } = made;
@@ -146,7 +146,7 @@ async function open(cli: Cli, command: Command, config: Config): Promise<BrokerP
   tuneV8();
   const { data, nats, shards, cluster, service } = config;
   const usual = loadConfig({ env: {}, flags: {} }).config;
-  const { startBroker } = await import('../../embedded.ts');
+  const { startBroker } = await import('../../server/server.ts');
   const log = { level: globalFlags(command).debug ? 'debug' : 'warn', format: 'auto' } as const;
   return await startBroker(
     {

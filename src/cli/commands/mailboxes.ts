@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { deadMailbox, keptMailbox } from '../../core/shard.ts';
+import { deadMailbox, keptMailbox } from '../../core/mailbox-name.ts';
 import type { MailboxView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from '../caller.ts';

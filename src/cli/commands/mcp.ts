@@ -46,8 +46,8 @@ async function serve(cli: Cli, command: Command, { agent, wait: waitMs }: Flags)
     if (retryable(error)) warn(terminal.stderr, `${messageOf(error)}. Each tool call tries again`);
     else fail(error);
   });
-  const { mcpServer } = await import('../mcp.ts');
-  const { McpTasks } = await import('../mcp-tasks.ts');
+  const { mcpServer } = await import('../../frontend/mcp/tools.ts');
+  const { McpTasks } = await import('../../frontend/mcp/tasks.ts');
   const { serveStdio, StdioServerTransport } = await import('@modelcontextprotocol/server/stdio');
   const transport = new StdioServerTransport(terminal.stdin, terminal.stdout);
   const options = { connection: () => connection.get(), tasks: new McpTasks(clock), clock, version, waitMs };

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { PlacementRule } from '../../core/placement.ts';
+import type { PlacementRule } from '../../core/placement/rules.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';

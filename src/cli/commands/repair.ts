@@ -21,7 +21,7 @@ export function addRepair(program: Command, cli: Cli): void {
       ]),
     )
     .action(async (folder: string, to: string) => {
-      const { repair } = await import('../../log/repair.ts');
+      const { repair } = await import('../../log/file/repair.ts');
       const repaired = await repair(folder, to);
       cli.output(command).item(repaired, {
         'records kept': count(repaired.kept),

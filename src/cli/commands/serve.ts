@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
 import type { Config } from '../../config/schema.ts';
-import { withoutLogin } from '../../std/address.ts';
+import { withoutLogin } from '../../std/redact-url.ts';
 import type { HubError } from '../../std/errors.ts';
 import { tuneV8 } from '../../std/system.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
 import type { Cli } from '../cli.ts';
 import { aborted } from '../terminal.ts';
-import { createLogger } from '../logger.ts';
+import { createLogger } from '../../server/logger.ts';
 import { addConfigFlags, examples } from '../options.ts';
 
 /** `agenthub serve` */
@@ -61,12 +61,12 @@ interface Serving {
 /** Loads the broker on demand, because no other command needs it. */
 async function start(cli: Cli, config: Config, logger: Logger, threshold: LogThreshold): Promise<Serving> {
   if (config.workers > 1) {
-    const { startWorkers } = await import('../../workers/start.ts');
+    const { startWorkers } = await import('../../server/processes/start.ts');
     const workers = await startWorkers(config, logger, threshold, cli.version);
     return { ...workers, failed: new Promise(() => {}) };
   }
   tuneV8();
-  const { startEmbedded } = await import('../../embedded.ts');
+  const { startEmbedded } = await import('../../server/server.ts');
   const embedded = await startEmbedded(config, logger, threshold);
   const { id, log } = embedded.broker;
   return { ...embedded, id, durability: log.durability };

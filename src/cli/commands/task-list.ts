@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { TaskInfo, TaskState } from '../../client/index.ts';
 import type { Cli } from '../cli.ts';
-import { hintAtCapability } from '../meant.ts';
+import { hintAtCapability } from '../suggestions.ts';
 import { examples, whole, withChoices } from '../options.ts';
 import { limited } from '../paged.ts';
 import { listTasks, showTasks, withoutResults } from '../tasks.ts';

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { HubError } from '../../std/errors.ts';
 import type { Delivery } from '../../client/index.ts';
 import { TaskResult } from '../../client/messages.ts';
-import { replyMailbox } from '../../core/shard.ts';
+import { replyMailbox } from '../../core/mailbox-name.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Cli } from '../cli.ts';
 import { span } from '../format.ts';

@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
-import type { TaskInfo } from '../../client/browse.ts';
-import { CAUSES } from '../../client/browse.ts';
-import { livingMailbox } from '../../core/shard.ts';
+import type { TaskInfo } from '../../client/task-query.ts';
+import { CAUSES } from '../../client/task-query.ts';
+import { livingMailbox } from '../../core/mailbox-name.ts';
 import type { TaskWait } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../cli.ts';
 import { count, span, time } from '../format.ts';
-import { whatWasMeant } from '../meant.ts';
+import { whatWasMeant } from '../suggestions.ts';
 import { examples } from '../options.ts';
 import { getTask, noTask } from '../tasks.ts';
 import { taskFacts, taskView } from '../views.ts';

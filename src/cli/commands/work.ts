@@ -6,7 +6,7 @@ import type { Cli } from '../cli.ts';
 import { count, span } from '../format.ts';
 import { durationOption, examples, whole } from '../options.ts';
 import { note } from '../output.ts';
-import { Person } from '../person.ts';
+import { Person } from '../interactive-worker.ts';
 import { runCommand } from '../subprocess.ts';
 
 interface Flags {

@@ -1,4 +1,4 @@
-import { identityMethod } from '../../../src/wire/service.ts';
+import { identityMethod } from '../../../src/wire/native/service.ts';
 
 /** The bare peer's stream: frames in both directions. */
 export const MOVE = identityMethod('/bench.Bare/Move', { requestStream: true, responseStream: true });

@@ -1,6 +1,6 @@
 import { loadConfig } from '../../../src/config/load.ts';
-import type { Embedded } from '../../../src/embedded.ts';
-import { startEmbedded } from '../../../src/embedded.ts';
+import type { Embedded } from '../../../src/server/server.ts';
+import { startEmbedded } from '../../../src/server/server.ts';
 import { tuneV8 } from '../../../src/std/system.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { answer } from '../child.ts';

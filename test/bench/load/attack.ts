@@ -1,7 +1,7 @@
 import { constants, setPriority } from 'node:os';
 import { gzipSync } from 'node:zlib';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { pathOf } from '../../../src/wire/service.ts';
+import { pathOf } from '../../../src/wire/native/service.ts';
 import { flood, floods, hoard } from '../../support/floods.ts';
 import { frame, Frame, grpcMessage, PREFACE, RawConnection } from '../../support/http2.ts';
 

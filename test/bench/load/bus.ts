@@ -1,13 +1,13 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { Client, credentials } from '@grpc/grpc-js';
-import { asBuffer } from '../../../src/wire/bytes.ts';
+import { asBuffer } from '../../../src/wire/codec/bytes.ts';
 import {
   EventBus,
   PublishTaskRequestSchema,
   SubscribeToTasksRequestSchema,
   TaskMessageSchema,
 } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
-import { serviceDefinition } from '../../../src/wire/service.ts';
+import { serviceDefinition } from '../../../src/wire/native/service.ts';
 import { CALL } from '../bare/method.ts';
 import type { Done, Span } from './meter.ts';
 import { Meter } from './meter.ts';

@@ -1,4 +1,4 @@
-import { Breaker } from '../../../src/cli/bench/breaker.ts';
+import { Breaker } from '../../../src/cli/bench/fault-proxy.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 

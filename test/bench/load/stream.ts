@@ -1,11 +1,11 @@
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
-import { encodeFrame } from '../../../src/wire/client-frame.ts';
+import { encodeFrame } from '../../../src/wire/native/client-frame.ts';
 import type { ServerFrame } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { DeliveryScan } from '../../../src/wire/server-frame.ts';
-import { ServerFrameReader } from '../../../src/wire/server-frame.ts';
-import { serviceDefinition } from '../../../src/wire/service.ts';
+import type { DeliveryScan } from '../../../src/wire/native/server-frame.ts';
+import { ServerFrameReader } from '../../../src/wire/native/server-frame.ts';
+import { serviceDefinition } from '../../../src/wire/native/service.ts';
 
 /** The method of sessions. */
 export const CONNECT = serviceDefinition(Broker, ['connect']).connect;

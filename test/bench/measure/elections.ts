@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { JetStreamManager } from 'nats';
 import { connect } from 'nats';
 import { Broker } from '../../../src/client/index.ts';
-import { streamName } from '../../../src/log/jetstream-streams.ts';
+import { streamName } from '../../../src/log/jetstream/provision.ts';
 import type { NatsServer } from '../../support/nats-server.ts';
 import { median } from '../figures.ts';
 import { EVERY_MS, MAILBOX, Trickle } from '../load/trickle.ts';

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readCapacity } from '../../../src/wire/capacity.ts';
+import { readCapacity } from '../../../src/wire/documents/capacity.ts';
 import { freePort } from '../../support/nats-server.ts';
 import { ServeProcess } from '../../support/serve.ts';
 import { median, short } from '../figures.ts';

@@ -3,7 +3,7 @@
  * after garbage collections. Runs with --expose-gc and an IPC channel; its argument is the configuration.
  */
 import { configSchema } from '../../../src/config/schema.ts';
-import { startEmbedded } from '../../../src/embedded.ts';
+import { startEmbedded } from '../../../src/server/server.ts';
 import { silent } from '../../../src/std/logger.ts';
 
 const config = configSchema(8 * 2 ** 30).parse(JSON.parse(process.argv[2] ?? '{}'));

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Hub } from '../../../src/client/index.ts';
 import { Broker, connect } from '../../../src/client/index.ts';
-import { shardOf } from '../../../src/core/shard.ts';
+import { shardOf } from '../../../src/core/mailbox-name.ts';
 import { until } from '../../support/inbox.ts';
 import { KubeCluster } from '../../support/kube.ts';
 import { HUB, install, KubeHub, OPERATOR, PATIENCE } from '../../support/kube-hub.ts';

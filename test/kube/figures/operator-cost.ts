@@ -11,7 +11,7 @@ import { KubeClient } from '../../../operator/kube/client.ts';
 import { PORTS } from '../../../operator/plan/context.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock } from '../../../src/std/system.ts';
-import { writeCapacity } from '../../../src/wire/capacity.ts';
+import { writeCapacity } from '../../../src/wire/documents/capacity.ts';
 import { FakeWorkloads } from '../../support/fake-workloads.ts';
 import { KubeApiServer } from '../../support/kube-apiserver.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/kube-objects.ts';

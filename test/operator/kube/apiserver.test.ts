@@ -3,7 +3,7 @@ import type { KubeObject, OwnerReference } from '../../../operator/api/object.ts
 import type { Cache } from '../../../operator/kube/apply.ts';
 import { Applier } from '../../../operator/kube/apply.ts';
 import { KubeClient } from '../../../operator/kube/client.ts';
-import { Elector } from '../../../operator/kube/elector.ts';
+import { Elector } from '../../../operator/kube/leader-election.ts';
 import { isConflict, isNotFound, KubeError } from '../../../operator/kube/errors.ts';
 import { EventRecorder } from '../../../operator/kube/events.ts';
 import type { KubeType } from '../../../operator/kube/kube.ts';

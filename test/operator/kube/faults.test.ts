@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { keyOf, nameOf } from '../../../operator/api/object.ts';
 import { Applier } from '../../../operator/kube/apply.ts';
 import { KubeClient } from '../../../operator/kube/client.ts';
-import { Elector } from '../../../operator/kube/elector.ts';
+import { Elector } from '../../../operator/kube/leader-election.ts';
 import { isNotFound } from '../../../operator/kube/errors.ts';
 import { Informer } from '../../../operator/kube/informer.ts';
 import { isLater } from '../../../operator/kube/store.ts';

@@ -1,11 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { mergeConditions } from '../../../operator/plan/conditions.ts';
-import { fingerprint } from '../../../operator/plan/fingerprint.ts';
-import { overlay } from '../../../operator/plan/overlay.ts';
-import { viewPod } from '../../../operator/plan/pods.ts';
+import { mergeConditions } from '../../../operator/plan/status/merge-conditions.ts';
+import { fingerprint } from '../../../operator/plan/resources/hash.ts';
+import { overlay } from '../../../operator/plan/resources/strategic-merge.ts';
+import { viewPod } from '../../../operator/plan/pod-view.ts';
 import { parseQuantity } from '../../../operator/plan/quantity.ts';
-import { amount, formatTime, listed, parseTime } from '../../../operator/plan/words.ts';
+import { amount, formatTime, listed, parseTime } from '../../../operator/plan/format.ts';
 import { START } from './support.ts';
 
 test.each<[string | number, number | undefined]>([

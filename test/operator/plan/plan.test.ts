@@ -8,8 +8,8 @@ import type { Plan, Snapshot } from '../../../operator/plan/plan.ts';
 import type { Child } from '../../../operator/plan/resources/child.ts';
 import { generatedSecrets } from '../../../operator/plan/resources/secrets.ts';
 import { loadConfig } from '../../../src/config/load.ts';
-import type { PodView } from '../../../operator/plan/pods.ts';
-import { formatTime } from '../../../operator/plan/words.ts';
+import type { PodView } from '../../../operator/plan/pod-view.ts';
+import { formatTime } from '../../../operator/plan/format.ts';
 import { answers, cluster, madeSecrets, NATS_KEYS, pod, shard, START } from './support.ts';
 
 function snapshot(spec: object = {}, differs: Partial<Snapshot> = {}): Snapshot {

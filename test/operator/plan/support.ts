@@ -1,9 +1,9 @@
 import { readBrokerCluster } from '../../../operator/api/brokercluster.ts';
 import type { BrokerCluster } from '../../../operator/api/brokercluster.ts';
 import type { SecretView, Snapshot } from '../../../operator/plan/plan.ts';
-import type { BrokerAnswers, PodView } from '../../../operator/plan/pods.ts';
-import type { NatsKeys } from '../../../operator/plan/nats-keys.ts';
-import type { Capacity } from '../../../src/wire/capacity.ts';
+import type { BrokerAnswers, PodView } from '../../../operator/plan/pod-view.ts';
+import type { NatsKeys } from '../../../operator/plan/nats/keys.ts';
+import type { Capacity } from '../../../src/wire/documents/capacity.ts';
 
 /** 2026-01-01T00:00:00Z */
 export const START = 1_767_225_600_000;

@@ -1,5 +1,5 @@
 import { Throttles } from '../../../src/core/throttles.ts';
-import type { Steering } from '../../../src/core/steer.ts';
+import type { Steering } from '../../../src/core/placement/session-affinity.ts';
 import type { SeededRandom } from '../random.ts';
 
 /** The kinds of faults that can happen to a cluster. */

@@ -1,6 +1,6 @@
 import type { Clock } from '../../../src/std/clock.ts';
 import type { HubError } from '../../../src/std/errors.ts';
-import type { Connection as BrokerEnd } from '../../../src/edge/sessions-door.ts';
+import type { Connection as BrokerEnd } from '../../../src/api/sessions/acceptor.ts';
 import type { SeededRandom } from '../random.ts';
 import type { ClientFrame, Event } from './frames.ts';
 import { FrameReader } from './frames.ts';

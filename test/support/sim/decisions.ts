@@ -1,14 +1,14 @@
 import { Audience } from '../../../src/broker/owner/broadcasts.ts';
 import type { Consumer } from '../../../src/broker/owner/consumer.ts';
-import { Holders } from '../../../src/broker/owner/holders.ts';
-import type { ShardState } from '../../../src/core/shard-state.ts';
-import { Kind } from '../../../src/core/task-table.ts';
-import { entryBodyStart } from '../../../src/wire/entry.ts';
-import { LeaseSeal } from '../../../src/edge/lease-seal.ts';
-import type { LeaseName } from '../../../src/wire/lease.ts';
-import { LEASE_BYTES, writeLease } from '../../../src/wire/lease.ts';
-import type { ReadTaskFields } from '../../../src/wire/task.ts';
-import { TaskReader } from '../../../src/wire/task.ts';
+import { Holders } from '../../../src/broker/owner/lease-table.ts';
+import type { ShardState } from '../../../src/core/shard/state.ts';
+import { Kind } from '../../../src/core/shard/task-table.ts';
+import { entryBodyStart } from '../../../src/wire/records/entry.ts';
+import { LeaseSeal } from '../../../src/api/sessions/lease-token.ts';
+import type { LeaseName } from '../../../src/wire/native/lease.ts';
+import { LEASE_BYTES, writeLease } from '../../../src/wire/native/lease.ts';
+import type { ReadTaskFields } from '../../../src/wire/native/task.ts';
+import { TaskReader } from '../../../src/wire/native/task.ts';
 import { leaseName, leaseText } from './frames.ts';
 
 /** An owner has given a task or a result to a worker. It may leave the broker later, or never. */

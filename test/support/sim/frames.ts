@@ -2,11 +2,11 @@ import { fromBinary } from '@bufbuild/protobuf';
 import type { PublishAck, ServerFrame, SettleAck } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { Lease, LEASE_BYTES } from '../../../src/wire/lease.ts';
-import type { DeliveryScan, ServerFrameVisitor } from '../../../src/wire/server-frame.ts';
-import { ServerFrameReader } from '../../../src/wire/server-frame.ts';
-import type { ReadTaskFields } from '../../../src/wire/task.ts';
-import { TaskReader } from '../../../src/wire/task.ts';
+import { Lease, LEASE_BYTES } from '../../../src/wire/native/lease.ts';
+import type { DeliveryScan, ServerFrameVisitor } from '../../../src/wire/native/server-frame.ts';
+import { ServerFrameReader } from '../../../src/wire/native/server-frame.ts';
+import type { ReadTaskFields } from '../../../src/wire/native/task.ts';
+import { TaskReader } from '../../../src/wire/native/task.ts';
 
 /** How a holder settles a lease. */
 export interface Settling {

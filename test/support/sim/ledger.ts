@@ -1,12 +1,12 @@
-import { Outcome } from '../../../src/core/shard-state.ts';
-import { scheduleOf } from '../../../src/core/timetable.ts';
+import { Outcome } from '../../../src/core/shard/state.ts';
+import { scheduleOf } from '../../../src/core/cron.ts';
 import type { Clock } from '../../../src/std/clock.ts';
 import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Refusal, ServerFrame, Welcome } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { Lease, LEASE_BYTES } from '../../../src/wire/lease.ts';
-import type { TaskFields } from '../../../src/wire/task.ts';
+import { Lease, LEASE_BYTES } from '../../../src/wire/native/lease.ts';
+import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { Observer, SimConnection } from './connection.ts';
 import type { Decision } from './decisions.ts';
 import type { ClientFrame, Delivered, Event, Saying, Settling } from './frames.ts';

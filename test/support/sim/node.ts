@@ -1,13 +1,13 @@
 import type { BrokerOptions } from '../../../src/broker/broker.ts';
 import { Broker } from '../../../src/broker/broker.ts';
-import { Helm } from '../../../src/broker/helm.ts';
+import { Helm } from '../../../src/broker/session-balancer.ts';
 import { BusPeers } from '../../../src/cluster/bus-peers.ts';
 import { Links } from '../../../src/cluster/links.ts';
 import { Membership } from '../../../src/cluster/membership.ts';
-import type { Steering } from '../../../src/core/steer.ts';
-import type { SessionSettings } from '../../../src/edge/session.ts';
-import { LEVEL, Session } from '../../../src/edge/session.ts';
-import { SessionsDoor } from '../../../src/edge/sessions-door.ts';
+import type { Steering } from '../../../src/core/placement/session-affinity.ts';
+import type { SessionSettings } from '../../../src/api/sessions/session.ts';
+import { LEVEL, Session } from '../../../src/api/sessions/session.ts';
+import { SessionsDoor } from '../../../src/api/sessions/acceptor.ts';
 import { ANYBODY, finderOf } from '../admission.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { HubError } from '../../../src/std/errors.ts';

@@ -1,4 +1,4 @@
-import type { Sync } from '../../../src/log/segment-writer.ts';
+import type { Sync } from '../../../src/log/file/segment-writer.ts';
 import type { SeededRandom } from '../random.ts';
 
 /** What a seed decides about a world in advance. */

@@ -1,9 +1,9 @@
 import { Broker } from '../../../src/broker/broker.ts';
 import type { BrokerOptions } from '../../../src/broker/broker.ts';
 import { LocalCluster } from '../../../src/cluster/local.ts';
-import type { SessionSettings } from '../../../src/edge/session.ts';
-import { LEVEL, Session } from '../../../src/edge/session.ts';
-import { SessionsDoor } from '../../../src/edge/sessions-door.ts';
+import type { SessionSettings } from '../../../src/api/sessions/session.ts';
+import { LEVEL, Session } from '../../../src/api/sessions/session.ts';
+import { SessionsDoor } from '../../../src/api/sessions/acceptor.ts';
 import type { Log } from '../../../src/log/log.ts';
 import { ANYBODY, finderOf } from '../admission.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';

@@ -1,6 +1,6 @@
-import { closed, MAX_RECORD_BYTES, refusal } from '../../../src/log/admission.ts';
-import type { Given } from '../../../src/log/jetstream-reader.ts';
-import { OVERHEAD_BYTES, Stream } from '../../../src/log/jetstream-stream.ts';
+import { closed, MAX_RECORD_BYTES, refusal } from '../../../src/log/append-errors.ts';
+import type { Given } from '../../../src/log/jetstream/reader.ts';
+import { OVERHEAD_BYTES, Stream } from '../../../src/log/jetstream/stream-state.ts';
 import type { Append, Extent, Fill, Log, LogReader, Reading, Subject } from '../../../src/log/log.ts';
 import type { Clock, Timer } from '../../../src/std/clock.ts';
 import { HubError } from '../../../src/std/errors.ts';

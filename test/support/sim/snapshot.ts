@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
-import type { ShardState } from '../../../src/core/shard-state.ts';
-import { NONE, State } from '../../../src/core/task-table.ts';
+import type { ShardState } from '../../../src/core/shard/state.ts';
+import { NONE, State } from '../../../src/core/shard/task-table.ts';
 
 /**
  * Everything in a shard's state that follows from its log, as sorted lines of text. Two states from the same log have

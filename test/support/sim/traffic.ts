@@ -1,5 +1,5 @@
 import type { Clock } from '../../../src/std/clock.ts';
-import type { TaskFields } from '../../../src/wire/task.ts';
+import type { TaskFields } from '../../../src/wire/native/task.ts';
 import type { SeededRandom } from '../random.ts';
 import type { Composed, Subscription, Temper } from './client.ts';
 import type { Ledger, Story } from './ledger.ts';

@@ -1,13 +1,13 @@
-import { Ticket } from '../../../src/broker/ticket.ts';
+import { Ticket } from '../../../src/broker/ingress/batch-ack.ts';
 import type { Throttles } from '../../../src/core/throttles.ts';
 import { DURABILITY } from '../../../src/log/log.ts';
 import type { Subject } from '../../../src/log/log.ts';
 import { MemoryLog } from '../../../src/log/memory.ts';
 import { silent } from '../../../src/std/logger.ts';
-import { ByteWriter } from '../../../src/wire/bytes.ts';
-import { Ranges } from '../../../src/wire/client-frame.ts';
-import type { TaskFields } from '../../../src/wire/task.ts';
-import { writeTask } from '../../../src/wire/task.ts';
+import { ByteWriter } from '../../../src/wire/codec/bytes.ts';
+import { Ranges } from '../../../src/wire/native/client-frame.ts';
+import type { TaskFields } from '../../../src/wire/native/task.ts';
+import { writeTask } from '../../../src/wire/native/task.ts';
 import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 import type { SimClient, Surroundings } from './client.ts';

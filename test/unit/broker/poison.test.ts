@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { findTaskIn, stateOf } from '../../../src/broker/questions/tasks.ts';
+import { findTaskIn, stateOf } from '../../../src/broker/tasks/views.ts';
 import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { SimBroker, SimClient } from '../../support/sim-brokers.ts';
 import { SimBrokers } from '../../support/sim-brokers.ts';

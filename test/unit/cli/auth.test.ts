@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
-import { holderOf, readTokens } from '../../../src/edge/tokens.ts';
+import { holderOf, readTokens } from '../../../src/auth/tokens.ts';
 import { TestTerminal } from '../../support/terminal.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-auth-'));

@@ -1,7 +1,7 @@
 import { Writable } from 'node:stream';
 import { expect, test } from '@jest/globals';
 import { report } from '../../../src/cli/failure.ts';
-import { natsFault } from '../../../src/nats/faults.ts';
+import { natsFault } from '../../../src/nats/errors.ts';
 import { HubError } from '../../../src/std/errors.ts';
 
 /** What people read of an error. */

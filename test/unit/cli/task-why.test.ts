@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { sentenceOf } from '../../../src/cli/commands/task-why.ts';
-import { TaskInfo } from '../../../src/client/browse.ts';
+import { TaskInfo } from '../../../src/client/task-query.ts';
 import { TaskViewSchema, TaskWaitSchema, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 
 test.each([

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import { TaskInfo } from '../../../src/client/browse.ts';
+import { TaskInfo } from '../../../src/client/task-query.ts';
 import { whyOf } from '../../../src/cli/tasks.ts';
 import { TaskViewSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 

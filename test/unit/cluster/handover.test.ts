@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { readPulse } from '../../../src/wire/cluster-documents.ts';
+import { readPulse } from '../../../src/wire/documents/cluster-documents.ts';
 import { SimCluster, type SimMember } from '../../support/sim-cluster.ts';
 
 /** Owns what it is assigned as a broker does: acquires, serves, and lets go when it is wanted elsewhere. */

@@ -3,8 +3,8 @@ import type { Bus } from '../../../src/cluster/bus.ts';
 import type { Link, LinkListener } from '../../../src/cluster/link.ts';
 import { Links } from '../../../src/cluster/links.ts';
 import { silent } from '../../../src/std/logger.ts';
-import { ByteReader } from '../../../src/wire/bytes.ts';
-import { LinkHead, LinkKind } from '../../../src/wire/link-frame.ts';
+import { ByteReader } from '../../../src/wire/codec/bytes.ts';
+import { LinkHead, LinkKind } from '../../../src/wire/peer/link-frame.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
 

@@ -1,8 +1,13 @@
 import { describe, expect, test } from '@jest/globals';
-import { UNASSIGNED } from '../../../src/core/assignment.ts';
+import { UNASSIGNED } from '../../../src/core/placement/assignment.ts';
 import { Membership } from '../../../src/cluster/membership.ts';
 import { HubError } from '../../../src/std/errors.ts';
-import { readMember, readPulse, writeAssignment, writePools } from '../../../src/wire/cluster-documents.ts';
+import {
+  readMember,
+  readPulse,
+  writeAssignment,
+  writePools,
+} from '../../../src/wire/documents/cluster-documents.ts';
 import { SimCluster } from '../../support/sim-cluster.ts';
 
 /** The longest that a death may go unnoticed: silence, then up to two pulses' time. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Atlas } from '../../../src/core/atlas.ts';
+import { Atlas } from '../../../src/core/placement/shard-map.ts';
 import {
   bareName,
   broadcastBeside,
@@ -11,8 +11,8 @@ import {
   namespaceOf,
   qualified,
 } from '../../../src/core/namespace.ts';
-import { PlacementTable } from '../../../src/core/placement.ts';
-import { checkMailbox, home, parseMailbox, regionOf, shardOf } from '../../../src/core/shard.ts';
+import { PlacementTable } from '../../../src/core/placement/rules.ts';
+import { checkMailbox, home, parseMailbox, regionOf, shardOf } from '../../../src/core/mailbox-name.ts';
 
 const words = fc.stringMatching(/^[a-z:@#~*é🤖/ -]{1,12}$/u).filter((text) => !text.includes(NAMESPACE_MARK));
 const forms = fc.constantFrom('', 'type:', 'reply:', 'dead:', 'dead:type:', 'dead:reply:');

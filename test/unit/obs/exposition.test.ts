@@ -5,8 +5,8 @@ import { Histogram } from '../../../src/obs/instruments.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import { NodeProcess } from '../../../src/obs/process.ts';
 import type { ProcessProbe } from '../../../src/obs/process.ts';
-import { METRICS } from '../../../src/obs/table.ts';
-import type { MetricName } from '../../../src/obs/table.ts';
+import { METRICS } from '../../../src/obs/metric-definitions.ts';
+import type { MetricName } from '../../../src/obs/metric-definitions.ts';
 import type { Clock } from '../../../src/std/clock.ts';
 
 let now = 1_000_000;

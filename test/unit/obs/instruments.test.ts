@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { Counter, Histogram, Labelled, OTHER, Rate } from '../../../src/obs/instruments.ts';
-import { LATENCY_BOUNDS } from '../../../src/obs/table.ts';
+import { LATENCY_BOUNDS } from '../../../src/obs/metric-definitions.ts';
 import type { Clock } from '../../../src/std/clock.ts';
 
 class SetClock implements Clock {

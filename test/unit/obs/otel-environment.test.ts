@@ -3,8 +3,8 @@ import { loadConfig } from '../../../src/config/load.ts';
 import { tracingSettings } from '../../../src/obs/otel-environment.ts';
 import type { OtlpSpans } from '../../../src/obs/otlp.ts';
 import { silent } from '../../../src/std/logger.ts';
-import { openSpans } from '../../../src/tracing.ts';
-import type { TraceContext } from '../../../src/wire/trace-context.ts';
+import { openSpans } from '../../../src/server/tracing.ts';
+import type { TraceContext } from '../../../src/wire/native/trace-context.ts';
 import { OtlpReceiver } from '../../support/otlp.ts';
 
 type Variables = Readonly<Record<string, string>>;

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { withoutLogin } from '../../../src/std/address.ts';
+import { withoutLogin } from '../../../src/std/redact-url.ts';
 import { parseNatsUrls } from '../../../src/std/nats-url.ts';
 
 test.each([

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { readCheckpoint, writeCheckpoint } from '../../../../src/broker/owner/checkpoint.ts';
-import { ShardState } from '../../../../src/core/shard-state.ts';
+import { ShardState } from '../../../../src/core/shard/state.ts';
 
 describe('a checkpoint', () => {
   const state = new ShardState(3);

@@ -1,6 +1,6 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import fc from 'fast-check';
-import { takes } from '../../../../src/core/subscription.ts';
+import { takes } from '../../../../src/core/shard/subscription.ts';
 import { Workforce } from '../../../support/workforce.ts';
 
 describe('among workers that take only some types', () => {

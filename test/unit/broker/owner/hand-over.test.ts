@@ -1,9 +1,9 @@
 import { expect, test } from '@jest/globals';
 import type { Sink } from '../../../../src/broker/owner/consumer.ts';
-import { factsOf } from '../../../../src/broker/owner/facts.ts';
+import { factsOf } from '../../../../src/broker/owner/task-fields.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
-import { OwnerRecordWriter } from '../../../../src/wire/owner-record.ts';
+import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';

@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import { Journal } from '../../../../src/broker/owner/journal.ts';
-import { Tick } from '../../../../src/broker/owner/tick.ts';
+import { Tick } from '../../../../src/broker/owner/group-commit.ts';
 import type { HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import { readOwnerHead } from '../../../../src/wire/owner-record.ts';
+import { readOwnerHead } from '../../../../src/wire/records/owner-record.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { HeldLog, operations } from '../../../support/held-log.ts';
 import { SeededRandom } from '../../../support/random.ts';

@@ -1,11 +1,11 @@
 import { expect, test } from '@jest/globals';
 import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/consumer.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
-import { stateOf } from '../../../../src/broker/questions/tasks.ts';
-import { waitOf } from '../../../../src/broker/questions/waits.ts';
+import { stateOf } from '../../../../src/broker/tasks/views.ts';
+import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { TaskState, WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { TaskFields } from '../../../../src/wire/task.ts';
+import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';

@@ -1,0 +1,76 @@
+import type { Clock } from '../../src/std/clock.ts';
+import { toHubError } from '../../src/std/errors.ts';
+import type { BrokerAnswers } from '../plan/pod-view.ts';
+import type { PodAddress, Pods } from './broker-client.ts';
+
+/** A pod to ask. */
+export interface Asked {
+  readonly uid: string;
+  readonly address: PodAddress;
+}
+
+/** A pod is not asked again within this time, in milliseconds, however often things change. */
+const RESTING_MS = 1500;
+
+interface Known extends BrokerAnswers {
+  readonly askedAt: number;
+}
+
+/** The last answers of the brokers. Asks again when they are no longer recent. */
+export class Answers {
+  readonly #pods: Pods;
+  readonly #clock: Clock;
+  /** By the key of the cluster, then by the uid of the pod. */
+  readonly #known = new Map<string, ReadonlyMap<string, Known>>();
+
+  constructor(pods: Pods, clock: Clock) {
+    this.#pods = pods;
+    this.#clock = clock;
+  }
+
+  /**
+   * Asks all pods of a cluster at the same time, and forgets pods that are not in the list. Never rejects: if a pod
+   * does not answer, its last answer stays, together with the failure.
+   */
+  async ask(
+    cluster: string,
+    pods: readonly Asked[],
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<string, BrokerAnswers>> {
+    const before = this.#known.get(cluster);
+    const answers = await Promise.all(
+      pods.map(async (pod) => [pod.uid, await this.#ask(pod, before?.get(pod.uid), signal)] as const),
+    );
+    const known = new Map(answers);
+    this.#known.set(cluster, known);
+    return known;
+  }
+
+  /** Lets the pod be asked again at once, because its answer is about to change. */
+  expire(cluster: string, uid: string): void {
+    const known = this.#known.get(cluster);
+    const answer = known?.get(uid);
+    if (answer !== undefined)
+      this.#known.set(cluster, new Map([...known!, [uid, { ...answer, askedAt: -Infinity }]]));
+  }
+
+  /** Forgets a cluster that is gone. */
+  forget(cluster: string): void {
+    this.#known.delete(cluster);
+  }
+
+  async #ask({ address }: Asked, before: Known | undefined, signal: AbortSignal): Promise<Known> {
+    // The clock may have been set back.
+    if (before !== undefined && Math.abs(this.#clock.now() - before.askedAt) < RESTING_MS) return before;
+    try {
+      const capacity = await this.#pods.capacity(address, signal);
+      const receivedAt = this.#clock.now();
+      const drain = await this.#pods.drainStatus(address, signal);
+      return { capacity, receivedAt, drain, askedAt: receivedAt };
+    } catch (error) {
+      const { code, message } = toHubError(error);
+      const deaf = code === 'unauthenticated';
+      return { ...before, drain: undefined, failure: message, deaf, askedAt: this.#clock.now() };
+    }
+  }
+}

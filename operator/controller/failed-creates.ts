@@ -1,0 +1,55 @@
+import type { KubeObject } from '../api/object.ts';
+import type { Kube, KubeType } from '../kube/kube.ts';
+import type { PodObject } from '../plan/pod-view.ts';
+import type { SetObject } from '../plan/pools/pool.ts';
+import type { Obstacle } from '../plan/status/conditions.ts';
+
+/** An Event written by Kubernetes itself, with the fields that the operator reads. */
+interface Event extends KubeObject {
+  readonly reason?: string;
+  readonly message?: string;
+  readonly lastTimestamp?: string | null;
+}
+
+const EVENT: KubeType<Event> = { apiVersion: 'v1', kind: 'Event', plural: 'events', namespaced: true };
+
+/**
+ * Finds out why Kubernetes creates no pods for StatefulSets that lack some. Refusals, such as by a quota, Pod Security
+ * or a webhook, are reported only in Events.
+ */
+export async function refusedPods(
+  kube: Kube,
+  sets: readonly SetObject[],
+  pods: readonly PodObject[],
+  signal: AbortSignal,
+): Promise<readonly Obstacle[]> {
+  const made = new Set(pods.map(({ metadata }) => metadata.name));
+  const found: Obstacle[] = [];
+  for (const { metadata, spec } of sets) {
+    const { name, namespace } = metadata;
+    const missing = Array.from({ length: spec?.replicas ?? 0 }, (_, ordinal) => `${name}-${ordinal}`).filter(
+      (pod) => !made.has(pod),
+    );
+    if (missing.length === 0) continue;
+    const fieldSelector = `involvedObject.kind=StatefulSet,involvedObject.name=${name}`;
+    // Without the right to read Events, as with an older chart, the reason just stays unknown.
+    const { items } = await kube
+      .list(EVENT, { ...(namespace === undefined ? {} : { namespace }), fieldSelector, signal })
+      .catch(() => ({ items: [] }));
+    const refusal = missing.map((pod) => refusalOf(pod, items)).find((said) => said !== undefined);
+    if (refusal === undefined) continue;
+    const message = `Kubernetes makes no more pods of ${name}: ${refusal}; change that, or what the spec asks for`;
+    found.push({ reason: 'PodsRefused', message });
+  }
+  return found;
+}
+
+/** The latest Event about a pod, if that is a refusal. */
+function refusalOf(pod: string, events: readonly Event[]): string | undefined {
+  const time = ({ lastTimestamp }: Event): number => Date.parse(lastTimestamp ?? '') || 0;
+  const last = events
+    .filter(({ message }) => message?.includes(`Pod ${pod} in `))
+    .toSorted((a, b) => time(a) - time(b))
+    .at(-1);
+  return last?.reason === 'FailedCreate' ? last.message?.replace(/^.*? failed error: /, '') : undefined;
+}

@@ -1,0 +1,336 @@
+import type { Clock } from '../../src/std/clock.ts';
+import { toHubError } from '../../src/std/errors.ts';
+import type { Logger } from '../../src/std/logger.ts';
+import { readBrokerCluster } from '../api/brokercluster.ts';
+import type { BrokerCluster } from '../api/brokercluster.ts';
+import { nameOf } from '../api/object.ts';
+import type { KubeObject } from '../api/object.ts';
+import type { BrokerClusterStatus } from '../api/status.ts';
+import type { Applier } from '../kube/apply.ts';
+import { isConflict, isNotFound, KubeError } from '../kube/errors.ts';
+import type { EventRecorder } from '../kube/events.ts';
+import type { Kube, KubeType } from '../kube/kube.ts';
+import { mergeConditions } from '../plan/status/merge-conditions.ts';
+import type { PlannedEvent } from '../plan/status/events.ts';
+import { nameOf as childName, ROTATE_NATS } from '../plan/context.ts';
+import type { NatsKeys, RotationStep } from '../plan/nats/keys.ts';
+import { NATS_KEYS, rotated } from '../plan/nats/keys.ts';
+import { plan } from '../plan/plan.ts';
+import type { Plan, Snapshot } from '../plan/plan.ts';
+import type { PodView } from '../plan/pod-view.ts';
+import type { Child } from '../plan/resources/child.ts';
+import { natsCredentials } from '../plan/resources/secrets.ts';
+import type { Obstacle } from '../plan/status/conditions.ts';
+import type { PodAddress, Pods } from './broker-client.ts';
+import type { Answers } from './broker-reports.ts';
+import type { Caches } from './caches.ts';
+import type { Result } from './controller.ts';
+import { BROKER_CLUSTER, CHILDREN, CLAIM, OPTIONAL, POD, SECRET } from './kinds.ts';
+import type { BrokerClusterObject, SecretObject } from './kinds.ts';
+import { natsPublicKey, newNatsSeed } from '../../src/std/nkeys.ts';
+import type { NamespaceOperators } from './namespace-operators.ts';
+import type { Observation, Observer } from './observe.ts';
+
+/** The parts of a {@link Reconciler}. */
+export interface ReconcilerOptions {
+  readonly kube: Kube;
+  readonly caches: Caches;
+  readonly observer: Observer;
+  readonly answers: Answers;
+  readonly pods: Pods;
+  readonly applier: Applier;
+  readonly events: Pick<EventRecorder, 'record'>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Which namespaces to leave to operators of their own. Default: none. */
+  readonly others?: Pick<NamespaceOperators, 'has'> | undefined;
+  /** Called with every decision, after it was written to the status. */
+  readonly told?: (
+    before: BrokerClusterStatus,
+    after: BrokerClusterStatus,
+    events: readonly PlannedEvent[],
+  ) => void;
+}
+
+const TYPES = new Map<string, KubeType>([...CHILDREN, ...OPTIONAL].map((type) => [type.kind, type]));
+/** Refusals that a retry does not cure, because somebody has to change something. */
+const FINAL = new Set(['invalid', 'permission', 'conflict', 'unimplemented', 'precondition']);
+const WRONG_MS = 60_000;
+/** How soon to check again whether another operator looks after a cluster, in milliseconds. */
+const OTHERS_MS = 60_000;
+/** How soon to check again whether the caches are complete, in milliseconds. */
+const UNSEEN_MS = 1000;
+
+/** Makes a cluster what its BrokerCluster says: observes, plans, and acts. */
+export class Reconciler {
+  readonly #options: ReconcilerOptions;
+  /** What the API server refused the last time, by the key of the cluster. */
+  readonly #refused = new Map<string, readonly Obstacle[]>();
+  /** Why the brokers refused the placement rules, by the key of the cluster. */
+  readonly #unplaced = new Map<string, Obstacle>();
+
+  constructor(options: ReconcilerOptions) {
+    this.#options = options;
+  }
+
+  async reconcile(key: string, signal: AbortSignal): Promise<Result> {
+    const { caches, observer, answers } = this.#options;
+    // The caches may be outdated, so it would be wrong to act on them.
+    const { failure } = caches;
+    if (failure !== undefined) return { next: 'later', afterMs: UNSEEN_MS, failure: failure.code };
+    const object = caches.clusters.get(nameOf(key));
+    if (object === undefined) {
+      this.#refused.delete(key);
+      this.#unplaced.delete(key);
+      answers.forget(key);
+      return { next: 'never' };
+    }
+    if (await this.#options.others?.has(object.metadata.namespace ?? '', signal))
+      return { next: 'later', afterMs: OTHERS_MS };
+    if (object.metadata.deletionTimestamp !== undefined) {
+      // A finalizer keeps the object, or `kubectl delete --cascade=foreground`.
+      const status = { ...object.status, phase: 'Deleting' } as const;
+      await this.#options.applier.applyStatus(BROKER_CLUSTER, object, status, caches.clusters, { signal });
+      return { next: 'later', afterMs: WRONG_MS };
+    }
+
+    let cluster: BrokerCluster;
+    try {
+      cluster = readBrokerCluster(object);
+    } catch (error) {
+      const message = `${toHubError(error).message}; nothing is changed until the spec is put right`;
+      return this.#sayWrong(object, { reason: 'SpecNotAccepted', message }, signal);
+    }
+    const unplaced = this.#unplaced.get(key);
+    const before = [...(this.#refused.get(key) ?? []), ...(unplaced === undefined ? [] : [unplaced])];
+    let observation: Observation;
+    try {
+      observation = await observer.observe(cluster, before, signal);
+    } catch (error) {
+      if (!isFinal(error)) throw error;
+      const message = `${error.message}; until then nothing is changed`;
+      return this.#sayWrong(object, { reason: 'NotObserved', message }, signal);
+    }
+    const { snapshot, addressOf } = observation;
+    const planned = plan(snapshot);
+    const refused = await this.#apply(planned, cluster, signal);
+    this.#refused.set(key, refused);
+    const obstacles = [...refused, ...(unplaced === undefined ? [] : [unplaced])];
+    const told = sameObstacles(before, obstacles) ? planned : plan({ ...snapshot, obstacles });
+    // Before anything is removed, so that another operator can continue from here.
+    try {
+      await this.#options.applier.applyStatus(BROKER_CLUSTER, object, told.status, caches.clusters, {
+        signal,
+      });
+    } catch (error) {
+      if (!(error instanceof KubeError) || error.code !== 'invalid') throw error;
+      const message = `${error.message}; the definition of BrokerCluster is probably that of an older version: apply the one in charts/agenthub/crds`;
+      const undeclared = new Set([...error.message.matchAll(/\.status\.(\w+)/g)].map(([, field]) => field));
+      const known = Object.entries(object.status ?? {}).filter(([field]) => !undeclared.has(field));
+      const former = { ...object, status: Object.fromEntries(known) };
+      return this.#sayWrong(former, { reason: 'StatusNotAccepted', message }, signal);
+    }
+    this.#record(object, told.events);
+    this.#options.told?.(object.status ?? {}, told.status, told.events);
+    if (planned.rotate !== undefined) await this.#rotate(cluster, planned.rotate, snapshot.natsKeys, signal);
+    await this.#place(key, planned, snapshot, addressOf, signal);
+    await this.#act(key, planned, cluster, addressOf, signal);
+    return { next: 'later', afterMs: told.againMs };
+  }
+
+  async #create(secret: Child, signal: AbortSignal): Promise<void> {
+    try {
+      await this.#options.kube.create(SECRET, secret, { signal });
+    } catch (error) {
+      // Somebody else was faster. The Secret is read the next time.
+      if (!isConflict(error)) throw error;
+    }
+  }
+
+  /** Takes a step of the rotation, if the Secret is still the one that the plan has seen. */
+  async #rotate(
+    cluster: BrokerCluster,
+    step: RotationStep,
+    seen: NatsKeys | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { kube, observer, logger } = this.#options;
+    const { namespace, annotations } = cluster.metadata;
+    const at = { namespace, name: childName.natsCredentials(cluster) };
+    observer.forget(cluster);
+    const secret = await kube.get(SECRET, at, { signal });
+    const data = rotated(textsOf(secret), step, annotations[ROTATE_NATS] ?? '', newNatsSeed);
+    if (data === undefined || natsPublicKey(textsOf(secret)[NATS_KEYS.seed] ?? '') !== seen?.current) return;
+    const { resourceVersion } = secret.metadata;
+    const changed = natsCredentials(cluster, data);
+    const metadata = { ...changed.metadata, ...(resourceVersion === undefined ? {} : { resourceVersion }) };
+    try {
+      await kube.apply(SECRET, { ...changed, metadata }, { signal });
+      logger.info({ cluster: cluster.metadata.name, step }, 'the credential with NATS is being exchanged');
+    } catch (error) {
+      // It was changed in the meantime. The next plan is based on the new content.
+      if (!isConflict(error)) throw error;
+    }
+  }
+
+  /** Returns what the API server has refused for good. Everything else is applied nevertheless. */
+  async #apply(planned: Plan, cluster: BrokerCluster, signal: AbortSignal): Promise<readonly Obstacle[]> {
+    const { applier, caches, kube, observer } = this.#options;
+    const refused: Obstacle[] = [];
+    const attempt = async (what: string, write: () => Promise<unknown>): Promise<void> => {
+      try {
+        await write();
+      } catch (error) {
+        if (!isFinal(error)) throw error;
+        refused.push({ reason: 'ApplyFailed', message: `${what}: ${error.message}` });
+      }
+    };
+    for (const secret of planned.create) {
+      await attempt(`Secret ${secret.metadata.name}`, () => this.#create(secret, signal));
+      observer.forget(cluster);
+    }
+    for (const child of planned.apply) {
+      const type = TYPES.get(child.kind);
+      const cache = caches.childrenOf(child.kind);
+      if (type === undefined || cache === undefined) continue;
+      await attempt(`${child.kind} ${child.metadata.name}`, () =>
+        applier.apply(type, child, cache, { signal }),
+      );
+    }
+    const resources = { requests: { storage: cluster.spec.nats.managed?.volume.size } };
+    for (const name of planned.enlarge) {
+      const { namespace } = cluster.metadata;
+      await attempt(`PersistentVolumeClaim ${name}`, () =>
+        kube.patch(CLAIM, { namespace, name }, { spec: { resources } }, { signal }),
+      );
+      observer.forget(cluster);
+    }
+    return refused;
+  }
+
+  async #place(
+    key: string,
+    { place }: Plan,
+    { pods }: Snapshot,
+    addressOf: (pod: PodView) => PodAddress | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
+    this.#unplaced.delete(key);
+    const told = Object.values(pods)
+      .flat()
+      .find(({ ready }) => ready);
+    const address = told === undefined ? undefined : addressOf(told);
+    if (place === undefined || address === undefined) return;
+    try {
+      const { version } = await this.#options.pods.place(address, place, signal);
+      this.#options.logger.info(
+        { key, version, rules: place.rules.length },
+        'the brokers have other placement rules',
+      );
+    } catch (error) {
+      const { code, message } = toHubError(error);
+      // Other errors are retried soon, with the state that is then current.
+      if (code !== 'invalid') return;
+      this.#unplaced.set(key, {
+        reason: 'PlacementRefused',
+        message: `the brokers refuse the rules of spec.pools: ${message}; change that rule`,
+      });
+    }
+  }
+
+  async #act(
+    key: string,
+    planned: Plan,
+    { metadata: { namespace } }: BrokerCluster,
+    addressOf: (pod: PodView) => PodAddress | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { pods, answers, logger } = this.#options;
+    const tell = async (pod: PodView, call: (address: PodAddress) => Promise<unknown>): Promise<void> => {
+      const address = addressOf(pod);
+      if (address === undefined) return;
+      answers.expire(key, pod.uid);
+      try {
+        await call(address);
+      } catch (error) {
+        // It is told again soon, until the deadline of the drain.
+        logger.warn({ pod: pod.name, error: toHubError(error).message }, 'a broker could not be told');
+      }
+    };
+    for (const pod of planned.evacuate) await tell(pod, (address) => pods.drain(address, signal));
+    for (const pod of planned.keep) await tell(pod, (address) => pods.undrain(address, signal));
+    for (const { pod, force, reason } of planned.removePods) {
+      logger.info({ pod: pod.name, force, reason }, 'a pod is deleted');
+      await this.#delete(
+        POD,
+        { namespace, name: pod.name },
+        pod.uid,
+        force ? { gracePeriodSeconds: 0 } : {},
+        signal,
+      );
+    }
+    for (const object of planned.removeObjects) {
+      const type = TYPES.get(object.kind);
+      if (type === undefined || object.metadata.uid === undefined) continue;
+      logger.info(
+        { kind: object.kind, name: object.metadata.name },
+        'an object that is not needed any more is deleted',
+      );
+      await this.#delete(type, object.metadata, object.metadata.uid, {}, signal);
+    }
+  }
+
+  async #delete(
+    type: KubeType,
+    name: { readonly namespace?: string; readonly name: string },
+    uid: string,
+    options: { readonly gracePeriodSeconds?: number },
+    signal: AbortSignal,
+  ): Promise<void> {
+    try {
+      await this.#options.kube.delete(type, name, { ...options, uid, signal });
+    } catch (error) {
+      // It is gone, or another object has its name.
+      if (!isNotFound(error) && !isConflict(error)) throw error;
+    }
+  }
+
+  #record(object: KubeObject, events: readonly PlannedEvent[]): void {
+    for (const { type, reason, message } of events) {
+      this.#options.events.record(object, { type, reason, action: 'Reconcile', note: message });
+    }
+  }
+
+  /** Reports in the status why nothing can be done at all. */
+  async #sayWrong(object: BrokerClusterObject, obstacle: Obstacle, signal: AbortSignal): Promise<Result> {
+    const { applier, caches, clock } = this.#options;
+    const verdicts = [
+      { type: 'Ready', status: 'False', ...obstacle },
+      { type: 'Degraded', status: 'True', ...obstacle },
+    ] as const;
+    const before = object.status ?? {};
+    const generation = object.metadata.generation ?? 0;
+    const status: BrokerClusterStatus = {
+      ...before,
+      observedGeneration: generation,
+      phase: 'Degraded',
+      conditions: [...mergeConditions(before.conditions ?? [], verdicts, generation, clock.now())],
+    };
+    await applier.applyStatus(BROKER_CLUSTER, object, status, caches.clusters, { signal });
+    return { next: 'later', afterMs: WRONG_MS };
+  }
+}
+
+function isFinal(error: unknown): error is KubeError {
+  return error instanceof KubeError && FINAL.has(error.code);
+}
+
+function textsOf({ data = {} }: SecretObject): Readonly<Record<string, string>> {
+  return Object.fromEntries(
+    Object.entries(data).map(([key, value]) => [key, Buffer.from(value, 'base64').toString('utf8')]),
+  );
+}
+
+function sameObstacles(a: readonly Obstacle[], b: readonly Obstacle[]): boolean {
+  return a.length === b.length && a.every(({ message }, index) => message === b[index]?.message);
+}

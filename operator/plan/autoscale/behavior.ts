@@ -1,0 +1,150 @@
+import type { AutoscalingSpec } from '../../api/spec.ts';
+import type { ScalingStatus } from '../../api/status.ts';
+import { formatTime, parseTime } from '../format.ts';
+
+interface Moment {
+  /** Unix ms. */
+  readonly now: number;
+  readonly spec: AutoscalingSpec;
+  readonly current: number;
+}
+
+interface Past extends Moment {
+  readonly history: ScalingStatus | undefined;
+}
+
+type Changes = NonNullable<ScalingStatus['changes']>;
+type Recommendations = NonNullable<ScalingStatus['recommendations']>;
+
+/** How many changes to keep for people, even if no policy needs them. */
+const KEPT_CHANGES = 10;
+const MAX_KEPT = 100;
+
+/**
+ * What was remembered, without entries from the future. A clock that was ahead has written them, and until that time
+ * has come, they would keep the number of brokers from changing.
+ */
+export function believable(history: ScalingStatus | undefined, now: number): ScalingStatus | undefined {
+  const { recommendations = [], changes = [] } = history ?? {};
+  const past = ({ time }: { readonly time: string }): boolean => (parseTime(time) ?? 0) <= now;
+  if (history === undefined || [...recommendations, ...changes].every(past)) return history;
+  return { ...history, recommendations: recommendations.filter(past), changes: changes.filter(past) };
+}
+
+/**
+ * Applies the stabilization windows: the result is not below the highest number needed within the window for scaling
+ * down, nor above the lowest one within the window for scaling up. A number counts as needed until the next one is
+ * recorded.
+ */
+export function stabilized(recommended: number, { now, spec, current, history }: Past): number {
+  let up = recommended;
+  let down = recommended;
+  const asked: Recommendations = history?.recommendations ?? [];
+  // Without recorded numbers, the current one counts as needed.
+  if (asked.length === 0 && spec.scaleDown.stabilizationWindowSeconds > 0) down = Math.max(down, current);
+  asked.forEach(({ replicas }, index) => {
+    const until = parseTime(asked[index + 1]?.time) ?? now;
+    if (until > now - spec.scaleUp.stabilizationWindowSeconds * 1000) up = Math.min(up, replicas);
+    if (until > now - spec.scaleDown.stabilizationWindowSeconds * 1000) down = Math.max(down, replicas);
+  });
+  let replicas = current;
+  if (replicas < up) replicas = up;
+  if (replicas > down) replicas = down;
+  return replicas;
+}
+
+/** The number that the policies allow now, and the policy that decided. */
+export function limited(
+  wished: number,
+  { now, spec, current, history }: Past,
+): { readonly replicas: number; readonly policy: string } {
+  if (wished === current) return { replicas: wished, policy: '' };
+  const up = wished > current;
+  const rules = up ? spec.scaleUp : spec.scaleDown;
+  if (rules.selectPolicy === 'Disabled') {
+    return { replicas: current, policy: `${up ? 'scaleUp' : 'scaleDown'}.selectPolicy Disabled` };
+  }
+  const changes: Changes = history?.changes ?? [];
+  const limits = rules.policies.map(({ type, value, periodSeconds }) => {
+    const since = now - periodSeconds * 1000;
+    const lately = changes.filter(({ time }) => (parseTime(time) ?? 0) > since);
+    const start = current - lately.reduce((sum, { from, to }) => sum + to - from, 0);
+    const policy = `${value}${type === 'Percent' ? ' %' : ''} per ${periodSeconds} s`;
+    if (up) {
+      const limit = type === 'Pods' ? start + value : Math.ceil(start * (1 + value / 100));
+      return { limit, policy };
+    }
+    const limit = type === 'Pods' ? start - value : Math.floor(start * (1 - value / 100));
+    return { limit, policy };
+  });
+  if (limits.length === 0) return { replicas: wished, policy: '' };
+  const most = (rules.selectPolicy === 'Max') === up;
+  const chosen = limits.reduce((best, each) =>
+    (most ? each.limit > best.limit : each.limit < best.limit) ? each : best,
+  );
+  const replicas = up
+    ? Math.max(current, Math.min(wished, chosen.limit))
+    : Math.min(current, Math.max(wished, chosen.limit));
+  return { replicas, policy: chosen.policy };
+}
+
+/** What to remember. Returns `history` itself if there is no new need, no change, and no first load figures. */
+export function remembered(
+  history: ScalingStatus | undefined,
+  decision: Moment & {
+    readonly replicas: number;
+    readonly recommended: number;
+    readonly reason: string;
+    readonly metrics: NonNullable<ScalingStatus['metrics']>;
+  },
+): ScalingStatus {
+  const { now, spec, current, replicas, recommended, reason, metrics } = decision;
+  const before: Recommendations = history?.recommendations ?? [];
+  const asked = before.at(-1)?.replicas !== recommended;
+  const learned = metrics.length > 0 && (history?.metrics ?? []).length === 0;
+  if (history !== undefined && !asked && !learned && replicas === current) return history;
+  const time = formatTime(now);
+  const changes: Changes = history?.changes ?? [];
+  return {
+    recommended,
+    reason,
+    metrics,
+    ...(replicas === current
+      ? history?.lastScaleTime === undefined
+        ? {}
+        : { lastScaleTime: history.lastScaleTime }
+      : { lastScaleTime: time }),
+    recommendations: asked
+      ? forget(
+          [...before, ...seed(before, current, recommended, time), { time, replicas: recommended }],
+          now,
+          spec,
+        )
+      : before,
+    changes:
+      replicas === current
+        ? changes
+        : [...recent(changes, now, spec), { time, from: current, to: replicas, reason }],
+  };
+}
+
+/** The first entry is the number before the first change. */
+function seed(before: Recommendations, current: number, recommended: number, time: string): Recommendations {
+  return before.length === 0 && current !== recommended ? [{ time, replicas: current }] : [];
+}
+
+function forget(asked: Recommendations, now: number, spec: AutoscalingSpec): Recommendations {
+  const window = Math.max(spec.scaleUp.stabilizationWindowSeconds, spec.scaleDown.stabilizationWindowSeconds);
+  const since = now - window * 1000;
+  return asked.filter((_, index) => (parseTime(asked[index + 1]?.time) ?? now) >= since).slice(-MAX_KEPT);
+}
+
+function recent(changes: Changes, now: number, spec: AutoscalingSpec): Changes {
+  const periods = [...spec.scaleUp.policies, ...spec.scaleDown.policies].map(
+    ({ periodSeconds }) => periodSeconds,
+  );
+  const since = now - Math.max(0, ...periods) * 1000;
+  return changes
+    .filter(({ time }, index) => index >= changes.length - KEPT_CHANGES + 1 || (parseTime(time) ?? 0) > since)
+    .slice(-MAX_KEPT);
+}

@@ -1,0 +1,398 @@
+import type { Capacity } from '../../../src/wire/documents/capacity.ts';
+import type { AutoscalingSpec } from '../../api/spec.ts';
+import type { ScalingStatus } from '../../api/status.ts';
+import { busiest, worst } from './shard-balance.ts';
+import { believable, limited, remembered, stabilized } from './behavior.ts';
+import { amount } from '../format.ts';
+
+/** What is known about the load of a broker. */
+export interface BrokerLoad {
+  readonly pod: string;
+  readonly ready: boolean;
+  /** When it became ready, in Unix milliseconds; undefined: long ago. */
+  readonly readySince?: number | undefined;
+  /** Its latest answer, if any. */
+  readonly document?: Capacity | undefined;
+  /** When that answer was received, in Unix milliseconds of the same clock as `now`. */
+  readonly receivedAt?: number | undefined;
+}
+
+/** Everything that the number of brokers of a pool depends on. */
+export interface ScaleInput {
+  /** Unix ms. */
+  readonly now: number;
+  readonly spec: AutoscalingSpec;
+  readonly pool: {
+    readonly minReplicas: number;
+    readonly maxReplicas: number;
+    readonly shards: number;
+    /** Members of the cluster in each pod, which share its shards. Default: 1. */
+    readonly workers?: number;
+    /** The CPU request of each broker, in cores. */
+    readonly cpuCores: number;
+  };
+  /** The number that was last decided. */
+  readonly current: number;
+  /** Those first that would be kept longest. */
+  readonly brokers: readonly BrokerLoad[];
+  /** What was remembered about earlier decisions. */
+  readonly history: ScalingStatus | undefined;
+}
+
+/** A target, the current value, and the brokers that it needs. */
+export interface Metric {
+  readonly name: 'tasksPerSecond' | 'agents' | 'cpu' | 'memory';
+  readonly current: string;
+  readonly target: string;
+  readonly replicas: number;
+}
+
+/** A shard with more load than a broker should have. */
+export interface HotShard {
+  readonly shard: number;
+  readonly tasksPerSecond: number;
+  /** Absent if no mailbox dominates the shard, or its broker is too old to report it. */
+  readonly mailbox?: Capacity['shards'][number]['busiestMailbox'];
+}
+
+/** What kept the number from being the one that the load needs. */
+export type Limit = 'nothing' | 'bounds' | 'shards' | 'stale' | 'backlog' | 'window' | 'rate' | 'unknown';
+
+/** The desired number of brokers, with the reason. */
+export interface ScaleDecision {
+  readonly replicas: number;
+  /** The number that the load alone needs, within the bounds. */
+  readonly recommended: number;
+  readonly limit: Limit;
+  /** One sentence, for people. */
+  readonly reason: string;
+  readonly metrics: readonly Metric[];
+  readonly hot: readonly HotShard[];
+  /** Ready brokers that have not reported their load for too long. */
+  readonly stale: readonly string[];
+  /** What to remember: the same object as before if nothing was decided. */
+  readonly history: ScalingStatus;
+}
+
+/** An answer older than this many intervals does not count. */
+const STALE_INTERVALS = 3;
+/** How long a broker warms up after it has become ready, in milliseconds. Its CPU usage does not count until then. */
+const WARM_UP_MS = 60_000;
+/** The share of the high-water mark that the backlog may reach when there are fewer brokers. */
+const BACKLOG_SHARE = 0.9;
+
+/**
+ * Decides how many brokers a pool should have. Calculates with shards, and otherwise follows the
+ * HorizontalPodAutoscaler
+ * (https://kubernetes.io/docs/concepts/workloads/autoscaling/horizontal-pod-autoscale/#algorithm-details).
+ */
+export function decideScale(input: ScaleInput): ScaleDecision {
+  const { now, spec, pool, current } = input;
+  const history = believable(input.history, now);
+  const view = look(input);
+  const bounds = { min: pool.minReplicas, max: Math.min(pool.maxReplicas, mostBrokers(pool)) };
+  const within = (replicas: number): number => Math.max(bounds.min, Math.min(bounds.max, replicas));
+  const finish = (
+    rest: Pick<ScaleDecision, 'replicas' | 'recommended' | 'limit' | 'reason'> & {
+      metrics?: readonly Metric[];
+    },
+  ): ScaleDecision => ({
+    metrics: [],
+    hot: view.hot,
+    stale: view.stale,
+    ...rest,
+    history: remembered(history, { now, spec, current, ...rest, metrics: [...(rest.metrics ?? [])] }),
+  });
+
+  if (current < bounds.min || current > bounds.max) {
+    const replicas = within(current);
+    const bound = current < bounds.min ? `minReplicas is ${bounds.min}` : boundReason(pool);
+    return finish({ replicas, recommended: replicas, limit: 'bounds', reason: bound });
+  }
+  if (view.documents.length === 0) {
+    const reason = `stays at ${current}: no broker has told its load`;
+    return finish({ replicas: current, recommended: current, limit: 'unknown', reason });
+  }
+
+  const metrics = measure(input, view);
+  if (metrics.length === 0) {
+    const reason = `stays at ${current}: no target is set`;
+    return finish({ replicas: current, recommended: current, limit: 'nothing', reason });
+  }
+  const asking = metrics.reduce((most, metric) => (metric.replicas > most.replicas ? metric : most));
+  const why = explain(asking, current);
+  const bounded = within(asking.replicas);
+  const bound: Limit =
+    bounded === asking.replicas ? 'nothing' : bounded === mostBrokers(pool) ? 'shards' : 'bounds';
+  const fitting = bounded < current ? fit(input, bounded, current, view) : bounded;
+  const recommended = fitting;
+
+  if (recommended < current && view.stale.length > 0) {
+    const reason = `stays at ${current}: ${recommended} would do, but ${view.stale.join(', ')} has not told its load lately`;
+    return finish({ replicas: current, recommended: current, limit: 'stale', reason, metrics });
+  }
+  const stable = stabilized(recommended, { now, spec, current, history });
+  const { replicas, policy } = limited(stable, { now, spec, current, history });
+  const done = { recommended, metrics };
+  if (replicas !== stable) {
+    const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
+    const reason = `${way}: ${why}; the policy of ${policy} allows no more for now`;
+    return finish({ ...done, replicas, limit: 'rate', reason });
+  }
+  if (replicas !== recommended) {
+    const [seconds, extreme] =
+      recommended < current
+        ? [spec.scaleDown.stabilizationWindowSeconds, 'more']
+        : [spec.scaleUp.stabilizationWindowSeconds, 'fewer'];
+    const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
+    const reason = `${way}: ${recommended} would do now, but within the last ${seconds} s ${extreme} were asked for`;
+    return finish({ ...done, replicas, limit: 'window', reason });
+  }
+  if (fitting !== bounded) {
+    const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
+    const reason = `${way}: ${bounded} would do by the load, but could not hold the backlog in memory`;
+    return finish({ ...done, replicas, limit: 'backlog', reason });
+  }
+  const capped =
+    bound === 'nothing'
+      ? ''
+      : `, but ${asking.replicas > bounded ? boundReason(pool) : `minReplicas is ${bounds.min}`}`;
+  const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
+  return finish({ ...done, replicas, limit: bound, reason: `${way}: ${why}${capped}` });
+}
+
+/** The answers of the brokers, evaluated. */
+interface View {
+  readonly documents: readonly Capacity[];
+  /** Answers of brokers that have warmed up. */
+  readonly warm: readonly Capacity[];
+  readonly stale: readonly string[];
+  /** The number of brokers that should exist. */
+  readonly expected: number;
+  /** How many of them have no recent answer, because they are not ready, silent, or not created yet. */
+  readonly missing: number;
+  /** Tasks per second of each reported shard, by its position in the pool. */
+  readonly shards: ReadonlyMap<number, number>;
+  /** The owner of each shard, by the same position; '' if unknown. */
+  readonly owners: readonly string[];
+  /** Ids of all members, those of brokers first that would be kept longest. */
+  readonly ids: readonly string[];
+  readonly bytes: readonly number[];
+  readonly hot: readonly HotShard[];
+}
+
+function look({ now, spec, pool, current, brokers }: ScaleInput): View {
+  const staleMs = STALE_INTERVALS * spec.intervalSeconds * 1000;
+  const fresh = (broker: BrokerLoad): boolean =>
+    // The clock may have been set back in the meantime.
+    broker.ready && broker.document !== undefined && Math.abs(now - (broker.receivedAt ?? 0)) <= staleMs;
+  const told = brokers.filter(fresh);
+  const documents = told.map(({ document }) => document!);
+  const warm = told.filter(({ readySince = 0 }) => now - readySince >= WARM_UP_MS);
+  const stale = brokers
+    // A broker that has just become ready has time to answer.
+    .filter((broker) => broker.ready && !fresh(broker) && (broker.readySince ?? 0) < now - staleMs)
+    .map(({ pod }) => pod);
+  const places = placesOf(documents, pool.shards);
+  const shards = new Map<number, number>();
+  const bytes = new Map<number, number>();
+  const owners = Array<string>(pool.shards).fill('');
+  for (const document of documents) {
+    // While a shard moves, two brokers may report it.
+    for (const { shard, tasksPerSecond, bytes: held, worker } of document.shards) {
+      const place = places.get(shard)!;
+      if (place >= pool.shards) continue;
+      shards.set(place, Math.max(shards.get(place) ?? 0, tasksPerSecond));
+      bytes.set(place, Math.max(bytes.get(place) ?? 0, held));
+      owners[place] = memberOf(document.broker, worker);
+    }
+  }
+  const target = spec.targets.tasksPerSecond;
+  const { workers = 1 } = pool;
+  return {
+    documents,
+    warm: warm.map(({ document }) => document!),
+    stale,
+    expected: Math.max(current, brokers.length),
+    missing: Math.max(0, Math.max(current, brokers.length) - documents.length),
+    shards,
+    owners,
+    ids: brokers.flatMap((broker) => {
+      const id = fresh(broker) ? broker.document!.broker : broker.pod;
+      return Array.from({ length: workers }, (_, index) => memberOf(id, index + 1));
+    }),
+    bytes: [...bytes.values()],
+    hot: [...places].flatMap(([shard, place]) => {
+      const load = shards.get(place) ?? 0;
+      if (target === 0 || load <= target) return [];
+      const mailbox = documents
+        .flatMap((document) => document.shards)
+        .find((each) => each.shard === shard && each.tasksPerSecond === load)?.busiestMailbox;
+      return [{ shard, tasksPerSecond: Math.round(load), ...(mailbox === undefined ? {} : { mailbox }) }];
+    }),
+  };
+}
+
+/**
+ * The positions of the reported shards within their pool. The shards of further pools are numbered after those of the
+ * first.
+ */
+function placesOf(documents: readonly Capacity[], count: number): ReadonlyMap<number, number> {
+  const told = new Set(documents.flatMap(({ shards }) => shards.map(({ shard }) => shard)));
+  const first = [...told].every((shard) => shard < count);
+  return new Map([...told].sort((a, b) => a - b).map((shard, at) => [shard, first ? shard : at]));
+}
+
+function measure(input: ScaleInput, view: View): readonly Metric[] {
+  const { targets } = input.spec;
+  const { documents } = view;
+  const highWater = Math.min(...documents.map(({ memoryHighWater }) => memoryHighWater));
+  const metrics: Metric[] = [];
+  const add = (
+    name: Metric['name'],
+    target: number,
+    of: (document: Capacity) => number,
+    show: (value: number) => string,
+    from: readonly Capacity[] = documents,
+  ): void => {
+    if (target <= 0) return;
+    const total = from.reduce((sum, document) => sum + of(document), 0);
+    const replicas = additive(total, target, from.length, view.expected - from.length, input);
+    metrics.push({
+      name,
+      current: show(from.length === 0 ? 0 : total / from.length),
+      target: show(target),
+      replicas,
+    });
+  };
+  if (targets.tasksPerSecond > 0) metrics.push(shardMetric(input, view));
+  add(
+    'agents',
+    targets.agents * (input.pool.workers ?? 1),
+    ({ activeAgents }) => activeAgents,
+    (value) => amount(value),
+  );
+  add(
+    'cpu',
+    (targets.cpuPercent / 100) * input.pool.cpuCores,
+    ({ cpu }) => cpu,
+    (value) => `${value.toFixed(2)} cores`,
+    view.warm,
+  );
+  add(
+    'memory',
+    (targets.memoryPercent / 100) * highWater,
+    ({ memory }) => memory,
+    (value) => `${Math.round(value / 2 ** 20)} MiB`,
+  );
+  return metrics;
+}
+
+/**
+ * The number of brokers for a sum of loads. Silent brokers count as idle when scaling up, and as full when scaling
+ * down.
+ */
+function additive(
+  total: number,
+  target: number,
+  known: number,
+  missing: number,
+  { spec, current }: ScaleInput,
+): number {
+  if (known === 0) return current;
+  const tolerance = spec.tolerancePercent / 100;
+  const ratio = total / (known * target);
+  const assumed = ratio < 1 ? total + missing * target : total;
+  const pessimistic = assumed / ((known + missing) * target);
+  if (Math.abs(1 - pessimistic) <= tolerance || ratio < 1 !== pessimistic < 1) return current;
+  const replicas = Math.max(1, Math.ceil(assumed / target));
+  // Brokers that are being removed still answer. A low load per broker must not add any.
+  return pessimistic < 1 ? Math.min(current, replicas) : Math.max(current, replicas);
+}
+
+/**
+ * The fewest brokers with which the busiest one stays within the target. For a hot shard, which is too much even for a
+ * broker of its own, it is enough if no other hot one is beside it.
+ */
+function shardMetric({ spec, pool, current }: ScaleInput, view: View): Metric {
+  const target = spec.targets.tasksPerSecond;
+  const tolerance = spec.tolerancePercent / 100;
+  const { workers = 1 } = pool;
+  const untold = pool.shards - view.shards.size;
+  const carried = (count: number, each: number): number => {
+    const loads = view.owners.map((_, shard) => view.shards.get(shard) ?? each);
+    return busiest({ loads, owners: view.owners, brokers: view.ids }, count * workers, target);
+  };
+  const now = carried(current, 0);
+  let replicas = current;
+  if (now > target * (1 + tolerance)) {
+    while (replicas < mostBrokers(pool) && carried(replicas, 0) > target) replicas++;
+  } else if (now < target * (1 - tolerance)) {
+    // The owners of shards that nobody has reported count as full.
+    const each = untold === 0 ? 0 : Math.min(target, (Math.max(1, view.missing) * workers * target) / untold);
+    while (replicas > 1 && carried(replicas - 1, each) <= target) replicas--;
+  }
+  return { name: 'tasksPerSecond', current: amount(now), target: amount(target), replicas };
+}
+
+/**
+ * The fewest brokers, from `wished` up, that can hold the queued tasks, however these are spread. Their memory would
+ * also be within the target; otherwise a broker would be added again soon after one was removed.
+ */
+function fit(
+  { spec, pool }: ScaleInput,
+  wished: number,
+  current: number,
+  { documents, bytes }: View,
+): number {
+  const { workers = 1 } = pool;
+  // The limits of a single member, because the workers of a pod don't share memory.
+  const highWater = Math.min(...documents.map(({ memoryHighWater }) => memoryHighWater / workers));
+  const { memoryPercent } = spec.targets;
+  const most = highWater * Math.min(BACKLOG_SHARE, memoryPercent > 0 ? memoryPercent / 100 : Infinity);
+  const idle = Math.max(
+    0,
+    ...documents.map(({ memory, shards }) => {
+      const held = shards.reduce((sum, shard) => sum + shard.bytes, 0);
+      return (memory - withRoom(held, documents.length * workers)) / workers;
+    }),
+  );
+  const needed = (brokers: number): number =>
+    idle + withRoom(worst(bytes, brokers * workers), brokers * workers);
+  let brokers = wished;
+  while (brokers < current && needed(brokers) > most) brokers++;
+  return brokers;
+}
+
+/** The memory that a member needs for its tasks, including room for its share of another one's, should that die. */
+function withRoom(held: number, members: number): number {
+  return members > 1 ? held + held / (members - 1) : held;
+}
+
+function explain({ name, current, target, replicas }: Metric, from: number): string {
+  const carries = name === 'tasksPerSecond' ? 'the busiest broker carries' : 'each broker has';
+  const what = { tasksPerSecond: 'tasks/s', agents: 'agents', cpu: 'of CPU', memory: 'of memory' }[name];
+  const verdict =
+    replicas === from
+      ? `which suits ${target}`
+      : `of ${target} it should; ${replicas === 1 ? 'one broker is' : `${replicas} brokers are`} needed`;
+  return `${carries} ${current} ${what}, ${verdict}`;
+}
+
+function boundReason(pool: ScaleInput['pool']): string {
+  const { maxReplicas, shards, workers = 1 } = pool;
+  if (maxReplicas <= mostBrokers(pool)) return `maxReplicas is ${maxReplicas}`;
+  return workers === 1
+    ? `there are only ${shards} shards`
+    : `there are only ${shards} shards for ${workers} workers each`;
+}
+
+/** The most brokers with at least one shard for each worker. */
+function mostBrokers({ shards, workers = 1 }: ScaleInput['pool']): number {
+  return Math.max(1, Math.floor(shards / workers));
+}
+
+/** The id of a worker in these calculations. A broker with a single process is its own first worker. */
+function memberOf(broker: string, worker = 1): string {
+  return worker === 1 ? broker : `${broker}/${worker}`;
+}

@@ -1,0 +1,50 @@
+import { assign } from '../../../src/core/placement/assignment.ts';
+
+/** The shards of a pool, with their loads and owners. */
+export interface Spread {
+  /** The load of each shard. */
+  readonly loads: readonly number[];
+  /** The broker that owns each shard; '' if unknown. */
+  readonly owners: readonly string[];
+  /** The ids of all brokers, those first that would be kept longest. */
+  readonly brokers: readonly string[];
+}
+
+/**
+ * The load of the busiest broker if there were `count` of them. {@link assign} would spread the shards, which looks at
+ * their number, not at their load, and moves as few as possible.
+ *
+ * A shard above `most` is too much for any broker. It does not count, unless its broker has another one like that,
+ * which could move.
+ */
+export function busiest({ loads, owners, brokers }: Spread, count: number, most = Infinity): number {
+  if (count <= 0) return Infinity;
+  const ids = Array.from(
+    { length: count },
+    (_, index) => brokers[index] ?? `~${String(index).padStart(5, '0')}`,
+  );
+  const members = ids.map((id) => ({ id, version: '', draining: false }));
+  const next = assign({ owners, pins: {} }, members, { shards: loads.length });
+  const carried = new Map<string, number>();
+  const hot = new Map<string, number[]>();
+  next.owners.forEach((owner, shard) => {
+    const load = loads[shard]!;
+    if (load > most) hot.set(owner, [...(hot.get(owner) ?? []), load]);
+    else carried.set(owner, (carried.get(owner) ?? 0) + load);
+  });
+  for (const [owner, [first = 0, ...others]] of hot) {
+    if (others.length === 0) continue;
+    carried.set(owner, others.reduce((sum, load) => sum + load, first) + (carried.get(owner) ?? 0));
+  }
+  return Math.max(0, ...carried.values());
+}
+
+/** The highest possible load of one of `count` brokers, however the shards are spread, if their numbers are even. */
+export function worst(loads: readonly number[], count: number): number {
+  if (count <= 0) return Infinity;
+  const most = Math.ceil(loads.length / count);
+  return [...loads]
+    .sort((a, b) => b - a)
+    .slice(0, most)
+    .reduce((sum, load) => sum + load, 0);
+}

@@ -1,0 +1,50 @@
+import type { NatsKeys, RotationStep } from './keys.ts';
+import type { PodView } from '../pod-view.ts';
+import type { Rollout } from '../pools/rollout.ts';
+import { listed } from '../format.ts';
+
+/** The state of a rotation. */
+export interface Rotation {
+  readonly step: RotationStep | undefined;
+  /** What the rotation is waiting for; undefined if none is in progress. */
+  readonly waits: string | undefined;
+}
+
+/** What this depends on. */
+export interface RotationInput {
+  readonly keys: NatsKeys | undefined;
+  /** The value of the annotation. A change asks for a rotation. */
+  readonly wish: string | undefined;
+  /** The state of the servers' update to a configuration with these keys. */
+  readonly servers: {
+    readonly rollout: Rollout;
+    readonly pods: readonly PodView[];
+    readonly servers: number;
+  };
+  /** All broker pods, including those that are being removed. */
+  readonly brokers: readonly PodView[];
+}
+
+/** Plans the rotation of the brokers' credential. At any time, the servers accept the key of every broker. */
+export function planNatsRotation({ keys, wish, servers, brokers }: RotationInput): Rotation {
+  if (keys === undefined) return { step: undefined, waits: undefined };
+  if (keys.former !== undefined) {
+    const late = brokers.filter(
+      ({ answers }) => answers.failure !== undefined || answers.capacity?.natsUser !== keys.current,
+    );
+    if (late.length === 0) return { step: 'finish', waits: 'the servers are to forget the former one' };
+    const names = listed(late.map(({ name }) => name));
+    return { step: undefined, waits: `${names} still has to take the new one, which is a file in its pod` };
+  }
+  if (keys.next !== undefined) {
+    const told =
+      servers.rollout.state === 'done' &&
+      servers.pods.filter(({ ready }) => ready).length === servers.servers;
+    return {
+      step: told ? 'promote' : undefined,
+      waits: 'the servers are told of the new one, one after the other',
+    };
+  }
+  const wanted = wish !== undefined && wish !== keys.rotation;
+  return { step: wanted ? 'begin' : undefined, waits: wanted ? 'a new one is made' : undefined };
+}

@@ -1,0 +1,51 @@
+import type { BrokerCluster } from '../../api/brokercluster.ts';
+import type { KubeObject } from '../../api/object.ts';
+import { LABEL, nameOf } from '../context.ts';
+import type { VolumeView } from '../context.ts';
+import { parseQuantity } from '../quantity.ts';
+import type { Obstacle } from '../status/conditions.ts';
+import { counted } from '../format.ts';
+
+/** The name of the volume in the servers' pods, which is also the prefix of the claims' names. */
+export const NATS_VOLUME = 'data';
+
+/**
+ * Reports volumes of a deleted cluster that had another number of servers. A NATS cluster deletes what a single server
+ * has stored, and the other way round some may be missing.
+ */
+export function otherServers(
+  cluster: BrokerCluster,
+  children: readonly KubeObject[],
+  volumes: readonly VolumeView[],
+): readonly Obstacle[] {
+  const { servers = 0 } = cluster.spec.nats.managed ?? {};
+  // Of an even number, one is missing, which the others can replace.
+  const former = volumes.length + (volumes.length % 2 === 0 ? 1 : 0);
+  if (volumes.length === 0 || former === servers || hasServers(cluster, children)) return [];
+  const { name } = cluster.metadata;
+  const message =
+    `${volumes[0]!.claim} has tasks of a deleted cluster ${name} with ${counted(former, 'NATS server')}, which would be ` +
+    `lost with ${servers}: delete the BrokerCluster and make it anew with nats.managed.servers: ${former}, or under ` +
+    `another name; or delete those tasks with kubectl delete pvc -l ${LABEL.cluster}=${name}`;
+  return [{ reason: 'VolumesOfOthers', message }];
+}
+
+function hasServers(cluster: BrokerCluster, children: readonly KubeObject[]): boolean {
+  return children.some(
+    ({ kind, metadata }) => kind === 'StatefulSet' && metadata.name === nameOf.nats(cluster),
+  );
+}
+
+/** How much every managed NATS server can store, in bytes: less than in the spec until all volumes have grown. */
+export function natsDisk({ spec }: BrokerCluster, volumes: readonly VolumeView[]): number {
+  return Math.min(sizeOf(spec), ...volumes.map(({ capacity }) => capacity));
+}
+
+/** The claims that request less than the spec says. */
+export function smallClaims({ spec }: BrokerCluster, volumes: readonly VolumeView[]): readonly string[] {
+  return volumes.filter(({ requested }) => requested < sizeOf(spec)).map(({ claim }) => claim);
+}
+
+function sizeOf({ nats }: BrokerCluster['spec']): number {
+  return parseQuantity(nats.managed?.volume.size ?? 0) ?? 0;
+}

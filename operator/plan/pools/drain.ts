@@ -1,0 +1,157 @@
+import type { DrainingStatus } from '../../api/status.ts';
+import { UNSCHEDULABLE } from '../pod-view.ts';
+import type { PodView } from '../pod-view.ts';
+import { counted, formatTime, parseTime } from '../format.ts';
+
+/** Why a broker is removed. */
+export type Cause = DrainingStatus['cause'];
+
+/** A broker that is to be removed, with the state of its drain. */
+export interface DrainInput {
+  /** Unix ms. */
+  readonly now: number;
+  readonly cause: Cause;
+  readonly victim: PodView;
+  /** All pods of its pool. */
+  readonly pods: readonly PodView[];
+  /** The desired number of brokers. */
+  readonly desired: number;
+  /** The drain in progress, from the status. */
+  readonly drain: DrainingStatus | undefined;
+  readonly deadlineSeconds: number;
+  readonly onTimeout: 'Force' | 'Hold';
+}
+
+/** The next step for a broker that is to be removed. */
+export type DrainStep =
+  /** Do nothing for now. */
+  | {
+      readonly step: 'wait';
+      readonly reason: string;
+      readonly held: boolean;
+      readonly drain?: DrainingStatus;
+    }
+  /** Ask it, perhaps again, to hand over everything. */
+  | { readonly step: 'evacuate'; readonly reason: string; readonly drain: DrainingStatus }
+  /** Remove it. */
+  | { readonly step: 'remove'; readonly reason: string };
+
+/** A node that has been silent for this long, in milliseconds, is given up. */
+const NODE_LOST_MS = 60_000;
+
+/** Whether the pod's node has been silent for so long that the pod can be deleted without it. */
+export function isLost({ nodeLostSince }: PodView, now: number): boolean {
+  return nodeLostSince !== undefined && now - nodeLostSince > NODE_LOST_MS;
+}
+
+/**
+ * Decides the next step for a broker that is to be removed, with the reason. It is emptied first if another broker can
+ * take over, and it is able to hand over.
+ *
+ * Called again and again with the latest state. `drain` is what the previous call said to keep.
+ */
+export function planDrain(input: DrainInput): DrainStep {
+  const { now, victim, pods, cause, desired } = input;
+  const others = pods.filter(({ uid }) => uid !== victim.uid);
+  const drain = input.drain?.uid === victim.uid && input.drain.cause === cause ? input.drain : undefined;
+  const wait = (reason: string, held = false): DrainStep => ({
+    step: 'wait',
+    reason,
+    held,
+    ...(drain === undefined ? {} : { drain }),
+  });
+
+  if (victim.deleting && !isLost(victim, now)) return wait(`${victim.name} is stopping`);
+  if (isLost(victim, now)) {
+    return { step: 'remove', reason: `the node of ${victim.name} has been silent for more than a minute` };
+  }
+  if (!victim.running) return { step: 'remove', reason: `${victim.name} does not run, so it holds nothing` };
+
+  const unready = others.filter(
+    (pod) =>
+      !pod.ready && (cause === 'Update' || (pod.ordinal < desired && !getsItsPlace(pod, others, input))),
+  );
+  if (drain === undefined && unready.length > 0) {
+    return wait(`${unready[0]!.name} is not ready; until it is, no other broker is taken away`);
+  }
+  const heirs = others.filter(({ ready, answers }) => ready && answers.capacity?.draining !== true);
+  if (heirs.length === 0 && (others.length === 0 || desired === 0)) {
+    return { step: 'remove', reason: `${victim.name} is the only broker: there is nobody to hand over to` };
+  }
+  if (heirs.length === 0) {
+    const reason = `${victim.name} is the only broker that works, and stays until there is another one`;
+    return { step: 'wait', reason, held: false };
+  }
+  if (victim.answers.deaf === true) {
+    const reason = `${victim.name} was started with another admin token: it hands over when it is stopped, not before`;
+    return { step: 'remove', reason };
+  }
+
+  const kept = progress(drain === undefined ? begun(input) : continued(drain, input), victim, now);
+  const deadline = parseTime(kept.deadline) ?? now;
+  const { shards = 0, sessions = 0, leases = 0 } = kept;
+  const { drain: answer } = victim.answers;
+  if (drain !== undefined && answer?.state === 'drained' && shards === 0) {
+    return { step: 'remove', reason: `${victim.name} is empty` };
+  }
+  const left = `${counted(shards, 'shard')}, ${counted(sessions, 'session')} and ${counted(leases, 'lease')} left`;
+  if (now >= deadline) {
+    const late = `${victim.name} was not empty within ${input.deadlineSeconds} s: ${left}`;
+    if (input.onTimeout === 'Force') return { step: 'remove', reason: `${late}; drain.onTimeout is Force` };
+    return {
+      step: 'wait',
+      held: true,
+      reason: `${late}; drain.onTimeout is Hold: raise drain.deadlineSeconds, set Force, or delete the pod`,
+      drain: kept,
+    };
+  }
+  if (drain === undefined || answer === undefined || answer.state === 'serving') {
+    const { failure } = victim.answers;
+    const trouble = failure === undefined ? '' : ` (it could not be asked: ${failure})`;
+    return { step: 'evacuate', reason: `${victim.name} is told to hand over${trouble}`, drain: kept };
+  }
+  return { step: 'wait', held: false, reason: `${victim.name} is handing over: ${left}`, drain: kept };
+}
+
+/** Whether a pod waits for room on a node, which the removal makes. Until then, one broker fewer is enough. */
+function getsItsPlace({ trouble }: PodView, others: readonly PodView[], { desired }: DrainInput): boolean {
+  const ready = others.filter((pod) => pod.ready).length;
+  return trouble?.reason === UNSCHEDULABLE && ready >= Math.max(1, desired - 1);
+}
+
+function begun({ victim, cause, now, deadlineSeconds }: DrainInput): DrainingStatus {
+  return {
+    pod: victim.name,
+    uid: victim.uid,
+    cause,
+    since: formatTime(now),
+    deadline: formatTime(now + deadlineSeconds * 1000),
+  };
+}
+
+/** The drain in progress. Its deadline follows the spec, and it begins anew if the clock was set back. */
+function continued(drain: DrainingStatus, { now, deadlineSeconds }: DrainInput): DrainingStatus {
+  const since = Math.min(parseTime(drain.since) ?? now, now);
+  return { ...drain, since: formatTime(since), deadline: formatTime(since + deadlineSeconds * 1000) };
+}
+
+/** What is left, with an estimate of the time that it will take. The first figures don't allow one. */
+function progress(drain: DrainingStatus, { answers }: PodView, now: number): DrainingStatus {
+  const { capacity, drain: answer } = answers;
+  if (answer === undefined && capacity === undefined) return drain;
+  const left = {
+    shards: capacity?.shards.length ?? drain.shards ?? 0,
+    sessions: answer?.sessions ?? drain.sessions ?? 0,
+    leases: answer?.activeTasks ?? drain.leases ?? 0,
+  };
+  const same =
+    left.shards === drain.shards && left.sessions === drain.sessions && left.leases === drain.leases;
+  if (same) return drain;
+  const before = drain.initial ?? (drain.shards ?? 0) + (drain.sessions ?? 0);
+  const after = left.shards + left.sessions;
+  const initial = Math.max(before, after);
+  const elapsed = (now - (parseTime(drain.since) ?? now)) / 1000;
+  const { estimatedSeconds: _, ...rest } = drain;
+  if (initial === after || elapsed <= 0) return { ...rest, ...left, initial };
+  return { ...rest, ...left, initial, estimatedSeconds: Math.ceil((elapsed * after) / (initial - after)) };
+}

@@ -1,0 +1,88 @@
+import type { PlacementDocument } from '../../../src/wire/documents/placement-document.ts';
+import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
+import type { BrokerCluster } from '../../api/brokercluster.ts';
+import type { KubeObject } from '../../api/object.ts';
+import { LABEL, nameOf } from '../context.ts';
+import type { PodView } from '../pod-view.ts';
+import type { Removal } from './pool.ts';
+import type { Obstacle } from '../status/conditions.ts';
+
+/** A pool that was removed from the spec, but still has brokers. */
+export interface Leftover {
+  readonly pool: string;
+  /** Whether it certainly holds nothing any more. */
+  readonly empty: boolean;
+  /** Why it will not become empty by itself. */
+  readonly obstacle: Obstacle | undefined;
+}
+
+/** What this depends on. */
+interface LeftoverInput {
+  readonly cluster: BrokerCluster;
+  readonly children: readonly KubeObject[];
+  /** By the name of the pool. */
+  readonly pods: Readonly<Record<string, readonly PodView[]>>;
+  readonly placement?: PlacementDocument | undefined;
+}
+
+/** Finds such pools. `moved`: whether the brokers' placement rules no longer use them. */
+export function leftoverPools(
+  { cluster, children, pods, placement }: LeftoverInput,
+  moved: boolean,
+): readonly Leftover[] {
+  return leftoverSets(cluster, children).map((object): Leftover => {
+    const set = object.metadata.name;
+    const pool = object.metadata.labels?.[LABEL.pool] ?? '';
+    const views = pods[pool] ?? [];
+    const known = placement?.pools.find(({ name }) => name === pool);
+    const empty = moved && placement !== undefined && (known === undefined || holdsNothing(views, known));
+    return { pool, empty, obstacle: empty ? undefined : mute(object.spec, views, pool, set) };
+  });
+}
+
+/**
+ * The next broker that can't say what it holds, because it was started with another admin token. One that does not
+ * serve anyway comes first, and the others only while all serve.
+ */
+export function deafPod(pods: readonly PodView[]): readonly Removal[] {
+  if (pods.some(({ deleting }) => deleting)) return [];
+  const deaf = pods.filter(({ answers }) => answers.deaf === true);
+  const next = deaf.find(({ ready }) => !ready) ?? (pods.every(({ ready }) => ready) ? deaf[0] : undefined);
+  const reason = 'it was started with another admin token';
+  return next === undefined ? [] : [{ pod: next, force: false, reason }];
+}
+
+/** StatefulSets of pools that were removed from the spec. */
+export function leftoverSets(cluster: BrokerCluster, children: readonly KubeObject[]): readonly KubeObject[] {
+  const kept = new Set(cluster.spec.pools.map(({ name }) => name));
+  return children.filter(({ kind, metadata: { name, labels, deletionTimestamp } }) => {
+    const pool = labels?.[LABEL.pool];
+    if (kind !== 'StatefulSet' || pool === undefined || deletionTimestamp !== undefined) return false;
+    return !kept.has(pool) && name === nameOf.pool(cluster, pool);
+  });
+}
+
+/** Whether the pool is empty. This is certain only if its brokers have reported every shard. */
+function holdsNothing(
+  views: readonly PodView[],
+  { name, shards }: PlacementDocument['pools'][number],
+): boolean {
+  const told = new Map<number, number>();
+  for (const { answers } of views) {
+    if (answers.failure !== undefined) continue;
+    for (const { shard, queued, outbox = 0 } of answers.capacity?.shards ?? []) {
+      told.set(shard, (told.get(shard) ?? 0) + queued + outbox);
+    }
+  }
+  return name !== DEFAULT_POOL && told.size >= shards && [...told.values()].every((left) => left === 0);
+}
+
+function mute(spec: unknown, views: readonly PodView[], pool: string, set: string): Obstacle | undefined {
+  const { replicas } = (spec ?? {}) as { readonly replicas?: number };
+  const hopeless = views.length > 0 && views.every(({ trouble }) => trouble !== undefined);
+  if (replicas !== 0 && !hopeless) return undefined;
+  const message =
+    `pool ${pool} is no more in the spec and has no broker that could hand over what it may still hold: add it again ` +
+    `with a replica, or delete StatefulSet ${set} if that may be lost`;
+  return { reason: 'PoolWithoutBrokers', message };
+}

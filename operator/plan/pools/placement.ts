@@ -1,0 +1,117 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { PlacementRule, PlacementRules } from '../../../src/core/placement/rules.ts';
+import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
+import type { PlacementDocument } from '../../../src/wire/documents/placement-document.ts';
+import type { BrokerCluster } from '../../api/brokercluster.ts';
+import type { KubeObject } from '../../api/object.ts';
+import type { PoolSpec } from '../../api/spec.ts';
+import type { BrokerClusterStatus } from '../../api/status.ts';
+import { brokerPool, shardsOf } from '../context.ts';
+import { leftoverSets } from './orphaned.ts';
+import type { Obstacle } from '../status/conditions.ts';
+import { counted, listed } from '../format.ts';
+
+/** What to do about the placement rules. */
+export interface PlacementPlan {
+  /** New rules for the brokers, with the version that they replace. */
+  readonly change: PlacementRules | undefined;
+  /** Whether the brokers use the rules of the spec. False if none could be asked. */
+  readonly inForce: boolean;
+  /** Why they don't yet, if so. */
+  readonly pending: string | undefined;
+  readonly obstacles: readonly Obstacle[];
+  /** For the status. */
+  readonly status: BrokerClusterStatus['placement'];
+}
+
+/**
+ * Whether the operator manages the placement rules. It does not if the cluster has never had more than one pool, so
+ * that rules made by hand are kept.
+ */
+export function managesPlacement(cluster: BrokerCluster, children: readonly KubeObject[]): boolean {
+  const { spec, status } = cluster;
+  return (
+    spec.pools.length > 1 || status.placement !== undefined || leftoverSets(cluster, children).length > 0
+  );
+}
+
+/** Plans how the brokers get the rules of the spec. `known` is the latest answer of a broker. */
+export function planPlacement(
+  cluster: BrokerCluster,
+  children: readonly KubeObject[],
+  known: PlacementDocument | undefined,
+): PlacementPlan {
+  const { status } = cluster;
+  const nothing = { change: undefined, obstacles: [], status: status.placement };
+  if (!managesPlacement(cluster, children)) return { ...nothing, inForce: true, pending: undefined };
+  if (known === undefined) {
+    return { ...nothing, inForce: false, pending: 'no broker has told yet which placement rules it knows' };
+  }
+  const there = new Set(known.pools.map(({ name }) => name));
+  const absent = cluster.spec.pools.filter((pool) => !there.has(brokerPool(cluster, pool)));
+  // The brokers know no pool that has never had one, and refuse rules that name it.
+  const unmade = new Set(absent.filter((pool) => isIdle(cluster, pool)).map(({ name }) => name));
+  const rules = wishedRules(cluster).filter(({ pool }) => !unmade.has(pool));
+  const obstacles = otherShards(cluster, known);
+  const kept = { version: known.version, rules: known.rules.length };
+  if (isDeepStrictEqual(known.rules, rules) && known.defaultPool === DEFAULT_POOL) {
+    const over = cluster.spec.pools.length === 1 && leftoverSets(cluster, children).length === 0;
+    return {
+      change: undefined,
+      obstacles,
+      inForce: true,
+      pending: undefined,
+      status: over ? undefined : kept,
+    };
+  }
+  const awaited = absent.map(({ name }) => name).filter((name) => !unmade.has(name));
+  if (awaited.length > 0) {
+    const pending = `the placement rules wait for the first broker of pool ${listed(awaited)}`;
+    return { ...nothing, obstacles, inForce: false, pending };
+  }
+  return {
+    change: { version: known.version, defaultPool: DEFAULT_POOL, rules },
+    obstacles,
+    inForce: false,
+    pending: 'the brokers are told the placement rules',
+    status: kept,
+  };
+}
+
+/** Whether the pool is to have no brokers. */
+function isIdle({ spec }: BrokerCluster, { replicas }: PoolSpec): boolean {
+  return replicas === 0 && spec.autoscaling.mode !== 'Auto';
+}
+
+/** The rules of all pools, in the brokers' format and in the order of the spec. */
+export function wishedRules(cluster: BrokerCluster): readonly PlacementRule[] {
+  return cluster.spec.pools.flatMap((spec) => {
+    const pool = brokerPool(cluster, spec);
+    return spec.rules.map(({ agents, range, region, taskTypes, spread }): PlacementRule => {
+      if (agents !== undefined) return { pool, agents };
+      if (range !== undefined) {
+        const { prefix, first, last } = range;
+        return { pool, range: { prefix, first, last } };
+      }
+      if (region !== undefined) return { pool, region };
+      return {
+        pool,
+        taskTypes: taskTypes ?? '',
+        ...(spread === undefined || spread === 1 ? {} : { spread }),
+      };
+    });
+  });
+}
+
+/** Reports pools that existed before with another number of shards, which can't be changed. */
+function otherShards(cluster: BrokerCluster, { pools }: PlacementDocument): readonly Obstacle[] {
+  return cluster.spec.pools.flatMap((pool): Obstacle[] => {
+    const known = pools.find(({ name }) => name === brokerPool(cluster, pool));
+    const wished = shardsOf(cluster, pool);
+    if (known === undefined || known.shards === wished) return [];
+    const message =
+      `pool ${pool.name} was made with ${counted(known.shards, 'shard')}, which can't be changed, and the spec says ` +
+      `${wished}: make it a pool of another name, or again with shards: ${known.shards}`;
+    return [{ reason: 'PoolShardsFixed', message }];
+  });
+}

@@ -1,0 +1,164 @@
+import { OUT_OF_MEMORY } from '../pod-view.ts';
+import type { PodView, Trouble } from '../pod-view.ts';
+import { counted } from '../format.ts';
+
+/** A set of pods, and their desired state. */
+export interface RolloutInput {
+  /** Unix ms. */
+  readonly now: number;
+  readonly pods: readonly PodView[];
+  /** The desired number of pods. */
+  readonly replicas: number;
+  /** The revision that all pods should have. */
+  readonly revision: string;
+  /** The revision from which the StatefulSet creates pods. It stays the old one if the change is refused. */
+  readonly template: string | undefined;
+  readonly paused: boolean;
+  /** What new pods lack in order to start, such as Secrets; undefined if nothing. */
+  readonly waitsFor?: string | undefined;
+  /** Whether pods are replaced only when somebody else deletes them. */
+  readonly manual: boolean;
+  readonly progressDeadlineSeconds: number;
+  /** Why the shards are not settled yet after the last replacement; undefined if they are. */
+  readonly unsettled?: string | undefined;
+}
+
+/** The progress of an update. */
+export type Rollout =
+  | { readonly state: 'done'; readonly updated: number }
+  | { readonly state: 'paused' | 'manual' | 'waiting'; readonly updated: number; readonly reason: string }
+  /** The update can't continue by itself, because pods with the new revision don't work. */
+  | { readonly state: 'stuck'; readonly updated: number; readonly reason: string; readonly trouble: Trouble }
+  /** This pod is replaced next. A `useless` one is replaced at once, as it holds nothing that could be handed over. */
+  | {
+      readonly state: 'next';
+      readonly updated: number;
+      readonly reason: string;
+      readonly pod: PodView;
+      readonly useless: boolean;
+    };
+
+/** The reason if a pod has not become ready in time, and Kubernetes gives none. */
+export const NOT_READY = 'NotReady';
+
+/** Reasons that don't disappear by themselves: somebody has to change the spec, or what it refers to. */
+const HOPELESS = new Set([
+  'ImagePullBackOff',
+  'ErrImagePull',
+  'ErrImageNeverPull',
+  'InvalidImageName',
+  'CreateContainerConfigError',
+  'CreateContainerError',
+  'RunContainerError',
+  'CrashLoopBackOff',
+  OUT_OF_MEMORY,
+]);
+
+/**
+ * Decides which pod to replace next. Pods are replaced one at a time, and only while all others are ready: first those
+ * that don't work, then from the highest ordinal down.
+ */
+export function planRollout(input: RolloutInput): Rollout {
+  const { pods, revision, replicas } = input;
+  const outdated = pods.filter((pod) => pod.revision !== revision);
+  const fresh = pods.filter((pod) => pod.revision === revision);
+  const updated = fresh.length;
+  if (outdated.length === 0) return { state: 'done', updated };
+  const remaining = `${counted(outdated.length, 'pod')} of ${pods.length} still to be replaced`;
+  if (input.waitsFor !== undefined) {
+    return { state: 'paused', updated, reason: `the update waits for ${input.waitsFor}, ${remaining}` };
+  }
+  if (input.paused) return { state: 'paused', updated, reason: `the update is paused, ${remaining}` };
+  // New pods would be created from the old revision.
+  if (input.template !== revision)
+    return { state: 'waiting', updated, reason: `the StatefulSet is not changed yet, ${remaining}` };
+  if (input.manual) {
+    return {
+      state: 'manual',
+      updated,
+      reason: `${remaining}: delete them, or set update.strategy to OneByOne`,
+    };
+  }
+
+  const broken = fresh.find((pod) => !pod.ready && isBroken(pod, input));
+  // Pods that don't work are replaced whatever else is wrong: it costs nothing, and may be the remedy.
+  const useless = outdated.filter((pod) => !pod.ready && !pod.deleting && isUseless(pod, input));
+  if (broken === undefined && useless.length > 0) {
+    // The lowest stays if the pool shrinks, and the others can't be removed before it works.
+    const pod = useless.reduce((lowest, other) => (other.ordinal < lowest.ordinal ? other : lowest));
+    return {
+      state: 'next',
+      updated,
+      pod,
+      useless: true,
+      reason: `${pod.name} is outdated and does not work`,
+    };
+  }
+  if (broken !== undefined) {
+    const trouble = broken.trouble ?? {
+      reason: NOT_READY,
+      message: `not ready within ${input.progressDeadlineSeconds} s`,
+    };
+    const message = trouble.message === '' ? '' : `: ${trouble.message}`;
+    return {
+      state: 'stuck',
+      updated,
+      trouble,
+      reason: `the update stops at ${broken.name}, ${trouble.reason}${message}; the other brokers go on as they are`,
+    };
+  }
+  // If the operator ended before it could delete a draining pod, that pod may be unknown to the status.
+  const left = outdated.find((pod) => !pod.ready && !pod.deleting && pod.answers.capacity?.draining === true);
+  const unready = pods.find((pod) => !pod.ready && pod !== left);
+  if (unready === undefined && left !== undefined) {
+    return {
+      state: 'next',
+      updated,
+      pod: left,
+      useless: false,
+      reason: `${left.name} is being emptied, ${remaining}`,
+    };
+  }
+  if (unready !== undefined) {
+    const state = unready.deleting ? 'is stopping' : 'is not ready yet';
+    return { state: 'waiting', updated, reason: `${unready.name} ${state}, ${remaining}` };
+  }
+  if (pods.length < replicas) {
+    return {
+      state: 'waiting',
+      updated,
+      reason: `${counted(replicas - pods.length, 'pod')} not made yet, ${remaining}`,
+    };
+  }
+  if (input.unsettled !== undefined)
+    return { state: 'waiting', updated, reason: `${input.unsettled}, ${remaining}` };
+  const pod = highest(outdated);
+  return {
+    state: 'next',
+    updated,
+    pod,
+    useless: false,
+    reason: `${pod.name} is the next to be replaced, ${remaining}`,
+  };
+}
+
+function isBroken(pod: PodView, input: RolloutInput): boolean {
+  return (pod.trouble !== undefined && HOPELESS.has(pod.trouble.reason)) || isLate(pod, input);
+}
+
+function isUseless(pod: PodView, input: RolloutInput): boolean {
+  return !pod.running || pod.trouble !== undefined || isLate(pod, input);
+}
+
+/** Whether it should have become ready by now. A draining pod is not ready on purpose. */
+export function isLate(
+  { since, createdAt, answers }: PodView,
+  { now, progressDeadlineSeconds }: Pick<RolloutInput, 'now' | 'progressDeadlineSeconds'>,
+): boolean {
+  if (answers.capacity?.draining === true) return false;
+  return now - Math.max(since, createdAt) > progressDeadlineSeconds * 1000;
+}
+
+function highest(pods: readonly PodView[]): PodView {
+  return pods.reduce((top, pod) => (pod.ordinal > top.ordinal ? pod : top));
+}

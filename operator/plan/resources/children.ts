@@ -1,0 +1,71 @@
+import { overlay } from './strategic-merge.ts';
+import type { Context } from '../context.ts';
+import type { PoolPlan } from '../pools/pool.ts';
+import { brokerConfig } from './broker-config.ts';
+import { brokerSet } from './broker-set.ts';
+import { certificate } from './certificate.ts';
+import type { Child } from './child.ts';
+import { clientService } from './client-service.ts';
+import { disruptionBudget, natsDisruptionBudget } from './disruption-budget.ts';
+import { headlessService } from './headless-service.ts';
+import { monitoringObjects } from './monitoring.ts';
+import { natsConfig } from './nats-config.ts';
+import { natsClientService, natsPeersService } from './nats-services.ts';
+import { natsSet } from './nats-set.ts';
+import { brokerNetworkPolicy, natsNetworkPolicy } from './network-policy.ts';
+import { serviceAccount } from './service-account.ts';
+
+/** All child objects of a cluster in their desired state, in the order in which they must be created. */
+export function childrenOf(
+  context: Context,
+  pools: readonly Pick<PoolPlan, 'pool' | 'replicas'>[],
+): readonly Child[] {
+  const { spec } = context.cluster;
+  const { managed } = spec.nats;
+  const objects = [
+    serviceAccount(context),
+    ...(spec.tls?.issuerRef !== undefined && context.kinds.certificate ? [certificate(context)] : []),
+    clientService(context),
+    headlessService(context),
+    ...(spec.networkPolicy.enabled ? [brokerNetworkPolicy(context)] : []),
+    ...(managed === undefined
+      ? []
+      : [
+          natsClientService(context),
+          natsPeersService(context),
+          natsDisruptionBudget(context),
+          ...(spec.networkPolicy.enabled ? [natsNetworkPolicy(context)] : []),
+          // Without their keys, the servers could not let anybody in.
+          ...(context.natsKeys === undefined ? [] : [natsConfig(context), natsSet(context, managed)]),
+        ]),
+    ...pools.flatMap(({ pool, replicas }) => [
+      disruptionBudget(context, pool),
+      brokerConfig(context, pool),
+      brokerSet(context, pool, replicas),
+    ]),
+    ...monitoringObjects(context),
+  ];
+  return objects.map((object) => patched(context, object));
+}
+
+/**
+ * Applies the patches of the spec to an object. They can't change its kind, name, namespace, owner, or the labels by
+ * which the operator finds it, because it is written with the rights of the operator, not with those of the patch's
+ * author.
+ */
+function patched({ cluster }: Context, object: Child): Child {
+  const { apiVersion, kind, metadata } = object;
+  const { metadata: { labels, annotations } = metadata, ...rest } = cluster.spec.patches
+    .filter((patch) => patch.kind === kind && (patch.name === undefined || patch.name === metadata.name))
+    .reduce((result, { patch }) => overlay(result, patch), object);
+  return {
+    ...rest,
+    apiVersion,
+    kind,
+    metadata: {
+      ...metadata,
+      labels: { ...labels, ...metadata.labels },
+      ...(annotations === undefined ? {} : { annotations }),
+    },
+  };
+}

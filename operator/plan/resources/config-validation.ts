@@ -1,0 +1,91 @@
+import { stringify } from 'yaml';
+import { writtenIn } from '../../../src/config/document.ts';
+import { configKeys } from '../../../src/config/keys.ts';
+import { configSchema } from '../../../src/config/schema.ts';
+import { closest } from '../../../src/std/did-you-mean.ts';
+import { UNCHECKED_CONFIG } from '../context.ts';
+import type { Context } from '../context.ts';
+import type { PodView } from '../pod-view.ts';
+import { brokerConfig, configDocument } from './broker-config.ts';
+import type { Obstacle } from '../status/conditions.ts';
+
+type Document = Readonly<Record<string, unknown>>;
+
+/** What is wrong with one key of a configuration. */
+interface Fault {
+  readonly key: string;
+  readonly problem: string;
+}
+
+const KINDS = new Map(configKeys().map(({ key, kind }) => [key, kind]));
+/** The amount of memory only scales percentages, so it does not decide whether a configuration is valid. */
+const SCHEMA = configSchema(2 ** 30);
+/** The most faults in the message. */
+const MAX_FAULTS = 5;
+
+/**
+ * Validates the brokers' configuration with the brokers' own schema, so that no broker is drained for a replacement that
+ * cannot start. Returns at most one obstacle.
+ *
+ * The brokers may be newer than the operator, and accept more than this schema. So a configuration with which a broker is
+ * ready counts as valid, and the annotation {@link UNCHECKED_CONFIG} exempts single keys.
+ *
+ * @param pods the brokers, by the name of their pool
+ */
+export function invalidConfig(
+  context: Context,
+  pods: Readonly<Record<string, readonly PodView[]>>,
+): readonly Obstacle[] {
+  const { spec, metadata } = context.cluster;
+  const unchecked = (metadata.annotations[UNCHECKED_CONFIG] ?? '').split(/[\s,]+/);
+  const faults = spec.pools
+    .filter((pool) => {
+      const { name } = brokerConfig(context, pool).metadata;
+      return !pods[pool.name]?.some(({ ready, configMaps }) => ready && configMaps.includes(name));
+    })
+    .flatMap((pool) => faultsIn(configDocument(context, pool)))
+    .filter(({ key }) => !unchecked.includes(key));
+  if (faults.length === 0) return [];
+  const texts = faults.map(({ key, problem }) => {
+    const isInSpec = Object.hasOwn(spec.config, key.split('.')[0]!);
+    return `${isInSpec ? 'spec.config.' : 'the broker configuration key '}${key} ${problem}`;
+  });
+  const message =
+    `${[...new Set(texts)].slice(0, MAX_FAULTS).join('; ')}. No pod is added, removed or replaced until this is fixed. ` +
+    `If the broker image is newer than the operator and accepts the key, list it in the annotation ${UNCHECKED_CONFIG}`;
+  return [{ reason: 'InvalidConfig', message }];
+}
+
+/** The faults that a broker would find in this configuration file. */
+function faultsIn(document: Document): readonly Fault[] {
+  const faults: Fault[] = [];
+  const sections: Record<string, unknown> = {};
+  const written = new Map(settingsOf(writtenIn(stringify(document)) as Document));
+  for (const [key, value] of settingsOf(document)) {
+    const kind = KINDS.get(key);
+    if (kind === undefined) {
+      const near = closest(key, KINDS.keys());
+      faults.push({
+        key,
+        problem: `is an unknown key${near === undefined ? '' : ` (did you mean ${near}?)`}`,
+      });
+      continue;
+    }
+    // Brokers prefer the text in the file to its YAML type, so `version: 1.0` is a valid string.
+    const input = kind.parse(written.get(key)) === undefined ? value : written.get(key);
+    const [section = '', name] = key.split('.');
+    sections[section] = name === undefined ? input : { ...(sections[section] as Document), [name]: input };
+  }
+  const issues = SCHEMA.safeParse(sections).error?.issues ?? [];
+  return [...faults, ...issues.map(({ path, message }) => ({ key: path.join('.'), problem: message }))];
+}
+
+/** The values in a document, by their dotted keys. */
+function* settingsOf(document: Document, prefix = ''): Generator<readonly [string, unknown]> {
+  for (const [name, value] of Object.entries(document)) {
+    const key = prefix + name;
+    if (value === null || value === undefined) continue;
+    if (KINDS.has(key) || typeof value !== 'object' || Array.isArray(value)) yield [key, value];
+    else yield* settingsOf(value as Document, `${key}.`);
+  }
+}

@@ -1,0 +1,391 @@
+import type { BrokerCluster } from '../../api/brokercluster.ts';
+import type { BrokerClusterStatus } from '../../api/status.ts';
+import type { Verdict } from './merge-conditions.ts';
+import { defaultPool, PAUSE } from '../context.ts';
+import { isLost } from '../pools/drain.ts';
+import type { LostPod, PodHealth } from './pod-health.ts';
+import { OUT_OF_MEMORY, UNSCHEDULABLE } from '../pod-view.ts';
+import type { PodView, Trouble } from '../pod-view.ts';
+import type { PoolPlan } from '../pools/pool.ts';
+import { isLate, NOT_READY } from '../pools/rollout.ts';
+import type { Rollout } from '../pools/rollout.ts';
+import type { HotShard } from '../autoscale/recommender.ts';
+import { amount, counted, listed } from '../format.ts';
+
+/** What conditions depend on. Their messages contain nothing that changes all the time, as each change is a write. */
+export interface Situation {
+  /** Unix ms. */
+  readonly now: number;
+  readonly cluster: BrokerCluster;
+  readonly pools: readonly PoolPlan[];
+  readonly nats: NatsSituation | undefined;
+  readonly health: PodHealth;
+  /** What the rotation of the brokers' credential for managed NATS is waiting for, if one is in progress. */
+  readonly rotating: string | undefined;
+  /** What a person must fix before things can go on, each with its remedy. */
+  readonly obstacles: readonly Obstacle[];
+  /** Why the brokers don't use the placement rules of the spec yet, if so, and what the status says about them. */
+  readonly placement: {
+    readonly pending: string | undefined;
+    readonly status: BrokerClusterStatus['placement'];
+  };
+  /** Pools that were removed from the spec, but still have brokers. */
+  readonly leaving: readonly string[];
+  /** What is left of a deleted cluster with the same name. */
+  readonly former: readonly string[];
+  /** Names of HorizontalPodAutoscalers that target this cluster. */
+  readonly foreignAutoscalers: readonly string[];
+}
+
+const NODE_LOST = 'NodeLost';
+/** The reason of the condition `Degraded`, and of the Event, when a pod that was ready has failed. */
+export const POD_LOST = 'PodLost';
+/** The most hot mailboxes that a message names. */
+const MAX_HOT_MAILBOXES = 5;
+
+/** The state of the managed NATS servers. */
+export interface NatsSituation {
+  readonly servers: number;
+  readonly revision: string;
+  readonly pods: readonly PodView[];
+  readonly rollout: Rollout;
+}
+
+/** A problem that only a person can fix. */
+export interface Obstacle {
+  readonly reason: string;
+  readonly message: string;
+}
+
+/** The updates of all pools and of the managed NATS servers. */
+export function rolloutsOf({ pools, nats }: Pick<Situation, 'pools' | 'nats'>): readonly Rollout[] {
+  return [...pools, ...(nats === undefined ? [] : [nats])].map(({ rollout }) => rollout);
+}
+
+/** Whether agents are served, which needs a ready broker in every pool. */
+export function available({ pools, obstacles }: Situation): Verdict {
+  const type = 'Available';
+  const without = pools.filter(({ pods, desired }) => desired > 0 && !pods.some(({ ready }) => ready));
+  if (pools.every(({ desired }) => desired === 0)) {
+    return {
+      type,
+      status: 'False',
+      reason: 'NoBrokers',
+      message: 'replicas is 0: there are to be no brokers',
+    };
+  }
+  if (without.length === 0) {
+    return { type, status: 'True', reason: 'BrokersReady', message: 'every pool has brokers that are ready' };
+  }
+  const names = listed(without.map(({ pool }) => pool.name));
+  const hint = obstacles.length > 0 ? ', see Degraded' : '';
+  const message = `no broker is ready in pool ${names}${hint}`;
+  return { type, status: 'False', reason: 'NoBrokerReady', message };
+}
+
+/** Whether something is on its way to the desired state. */
+export function progressing({ cluster, pools, nats, ...situation }: Situation): Verdict {
+  const type = 'Progressing';
+  if (cluster.metadata.annotations[PAUSE] === 'true') {
+    return {
+      type,
+      status: 'False',
+      reason: 'Paused',
+      message: `nothing is changed while the annotation ${PAUSE} is true`,
+    };
+  }
+  const { rotating, placement, leaving, former } = situation;
+  if (former[0] !== undefined) {
+    const message = `${former[0]} belongs to a BrokerCluster of the same name that was deleted, and has to go first`;
+    return { type, status: 'True', reason: 'FormerLeaving', message };
+  }
+  const stuck = rolloutsOf({ pools, nats }).find(
+    ({ state }) => state === 'stuck' || state === 'paused' || state === 'manual',
+  );
+  if (stuck !== undefined && 'reason' in stuck) {
+    const reason = { stuck: 'UpdateStuck', paused: 'UpdatePaused', manual: 'UpdateManual' }[
+      stuck.state as 'stuck'
+    ];
+    return { type, status: 'False', reason, message: stuck.reason };
+  }
+  if (nats !== undefined) {
+    const ready = nats.pods.filter((pod) => pod.ready).length;
+    if (ready < nats.servers) {
+      const message = `${ready} of ${counted(nats.servers, 'NATS server')} ready`;
+      return { type, status: 'True', reason: 'NatsStarting', message };
+    }
+    if (nats.rollout.state !== 'done') {
+      return { type, status: 'True', reason: 'NatsUpdating', message: nats.rollout.reason };
+    }
+  }
+  for (const { pool, desired, replicas, pods, rollout, step } of pools) {
+    const where = pools.length > 1 ? `pool ${pool.name}: ` : '';
+    if (rollout.state !== 'done') {
+      const message = step === undefined ? ('reason' in rollout ? rollout.reason : '') : stepText(step);
+      return { type, status: 'True', reason: 'Updating', message: where + message };
+    }
+    if (replicas > desired || pods.length > desired) {
+      const message = `${where}from ${pods.length} brokers down to ${desired}${step === undefined ? '' : `: ${stepText(step)}`}`;
+      return { type, status: 'True', reason: 'ScalingDown', message };
+    }
+    const ready = pods.filter((pod) => pod.ready).length;
+    if (ready < desired) {
+      const message = `${where}${ready} of ${counted(desired, 'broker')} ready`;
+      return { type, status: 'True', reason: 'Starting', message };
+    }
+  }
+  for (const { pool, desired, unsettled } of pools) {
+    if (unsettled === undefined || desired === 0) continue;
+    const where = pools.length > 1 ? `pool ${pool.name}: ` : '';
+    return { type, status: 'True', reason: 'ShardsMoving', message: where + calm(unsettled) };
+  }
+  if (placement.pending !== undefined) {
+    return { type, status: 'True', reason: 'Placing', message: placement.pending };
+  }
+  if (leaving.length > 0) {
+    const message = `pool ${listed(leaving)} is no more in the spec, and goes when nothing is left in it`;
+    return { type, status: 'True', reason: 'PoolEmptying', message };
+  }
+  if (rotating !== undefined) {
+    const message = `the credential of the brokers with NATS is being exchanged: ${rotating}`;
+    return { type, status: 'True', reason: 'NatsRotating', message };
+  }
+  return { type, status: 'False', reason: 'Complete', message: 'all is as the spec says' };
+}
+
+/** Removes the numbers, which change all the time. */
+function calm(unsettled: string): string {
+  return unsettled.replace(/^\d+ of \d+/, 'some');
+}
+
+function stepText(step: NonNullable<PoolPlan['step']>): string {
+  // What is left changes all the time, and is in status.pools[].drain.
+  return step.step === 'wait' && !step.held ? step.reason.replace(/: \d.*$/, '') : step.reason;
+}
+
+/** The time for a managed NATS server to become ready, which it is only when all its streams have caught up. */
+export function natsDeadlineSeconds({ spec }: BrokerCluster): number {
+  return spec.update.progressDeadlineSeconds * 3;
+}
+
+/** Whether something has failed, or a person has to do something. */
+export function degraded({ now, cluster, pools, nats, health, obstacles }: Situation): Verdict {
+  const type = 'Degraded';
+  const found = [...obstacles];
+  for (const { rollout, pods, step } of pools) {
+    if (rollout.state === 'stuck') {
+      const message = `${rollout.reason}; ${remedy(rollout.trouble)}`;
+      found.push({ reason: rollout.trouble.reason, message });
+    } else found.push(...troubles(pods, now, cluster.spec.update.progressDeadlineSeconds));
+    if (step?.step === 'wait' && step.held) found.push({ reason: 'DrainTimedOut', message: step.reason });
+  }
+  if (nats !== undefined) found.push(...troubles(nats.pods, now, natsDeadlineSeconds(cluster)));
+  // Any other finding says more than the mere loss of a pod.
+  if (found.length === 0) found.push(...losses(health.lost));
+  const [first] = found;
+  if (first === undefined) {
+    return { type, status: 'False', reason: 'AsExpected', message: 'nothing is known to be wrong' };
+  }
+  const message = [...new Set(found.map((each) => each.message))].slice(0, 5).join('. ');
+  return { type, status: 'True', reason: first.reason, message };
+}
+
+/** Reports lost pods: those on nodes that do not answer first, by node. */
+function* losses(lost: readonly LostPod[]): Generator<Obstacle> {
+  const byNode = Map.groupBy(lost, ({ pod }) => (pod?.nodeLostSince === undefined ? undefined : pod.node));
+  const names = (pods: readonly LostPod[]): string => listed(pods.map(({ name }) => name));
+  for (const [node, pods] of byNode) {
+    if (node === undefined) continue;
+    const message = `lost ${names(pods)}: node ${node} does not answer; ${remedy({ reason: NODE_LOST, message: '' })}`;
+    yield { reason: NODE_LOST, message };
+  }
+  const others = byNode.get(undefined);
+  if (others === undefined) return;
+  const message = `lost ${names(others)}; Kubernetes restarts lost pods; if this lasts, ${remedy({ reason: NOT_READY, message: '' })}`;
+  yield { reason: POD_LOST, message };
+}
+
+/** Reports the same trouble of several pods only once. */
+function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: number): Generator<Obstacle> {
+  const bad = pods
+    .toSorted((a, b) => a.ordinal - b.ordinal)
+    .flatMap((pod) => {
+      const trouble = troubleWith(pod, now, deadlineSeconds);
+      return trouble === undefined ? [] : [{ name: pod.name, trouble }];
+    });
+  const groups = Map.groupBy(bad, ({ trouble }) => `${trouble.reason} ${trouble.message}`);
+  for (const [first, ...others] of groups.values()) {
+    const { reason, message } = first!.trouble;
+    const names = listed([first!, ...others].map(({ name }) => name));
+    const said = message === '' ? '' : `: ${message}`;
+    yield {
+      reason,
+      message: `${names} ${others.length === 0 ? 'does' : 'do'} not work, ${reason}${said}; ${remedy(first!.trouble)}`,
+    };
+  }
+}
+
+/** Why a pod does not work, also if Kubernetes gives no reason. */
+function troubleWith(pod: PodView, now: number, progressDeadlineSeconds: number): Trouble | undefined {
+  if (pod.ready) return undefined;
+  if (pod.trouble !== undefined) return pod.trouble;
+  if (isLost(pod, now)) return { reason: NODE_LOST, message: `node ${pod.node ?? ''} does not answer` };
+  if (pod.deleting || !isLate(pod, { now, progressDeadlineSeconds })) return undefined;
+  return { reason: NOT_READY, message: `not ready within ${progressDeadlineSeconds} s` };
+}
+
+function remedy({ reason, message }: Trouble): string {
+  if (reason === UNSCHEDULABLE && /persistentvolumeclaim/i.test(message)) {
+    return (
+      'see kubectl get pvc: make the storage class that it names, or a default one if it names none; for another one delete ' +
+      'the BrokerCluster and that claim, and make it anew'
+    );
+  }
+  switch (reason) {
+    case 'ImagePullBackOff':
+    case 'ErrImagePull':
+    case 'ErrImageNeverPull':
+    case 'InvalidImageName':
+      return 'check the image in the spec, and spec.imagePullSecrets';
+    case UNSCHEDULABLE:
+      return 'give the pool smaller resources or another topology, or add nodes';
+    case 'CreateContainerConfigError':
+      return 'make the Secret or ConfigMap that it names';
+    case OUT_OF_MEMORY:
+      return 'raise resources.limits.memory';
+    case NODE_LOST:
+      return 'bring the node back, or, if it is gone for good, remove it with kubectl delete node';
+    case NOT_READY:
+      return 'see kubectl describe pod and kubectl logs';
+    default:
+      return 'see kubectl logs --previous of that pod';
+  }
+}
+
+/** Whether autoscaling decides the number of brokers. */
+export function scalingActive({ cluster, pools, foreignAutoscalers }: Situation): Verdict {
+  const type = 'ScalingActive';
+  const { mode } = cluster.spec.autoscaling;
+  if (mode === 'Manual') {
+    return {
+      type,
+      status: 'False',
+      reason: 'Manual',
+      message: 'autoscaling.mode is Manual: replicas decides',
+    };
+  }
+  if (mode === 'Auto' && foreignAutoscalers.length > 0) {
+    const message =
+      `HorizontalPodAutoscaler ${listed(foreignAutoscalers)} sets spec.replicas, which does not count in mode Auto: ` +
+      'delete it, or set autoscaling.mode to Manual';
+    return { type, status: 'True', reason: 'ForeignAutoscaler', message };
+  }
+  const blind = pools.find(({ scale }) => scale?.limit === 'unknown');
+  if (blind !== undefined) {
+    const message = `no broker of pool ${blind.pool.name} has told its load`;
+    return { type, status: 'False', reason: 'CapacityUnknown', message };
+  }
+  const where = (name: string): string => (pools.length > 1 ? `${name}: ` : '');
+  const reasons = pools.map(({ pool, scale }) => where(pool.name) + (scale?.history.reason ?? ''));
+  return {
+    type,
+    status: 'True',
+    reason: mode === 'Auto' ? 'Following' : 'Recommending',
+    message: [...reasons, ...unheeded({ cluster, pools })].join('; '),
+  };
+}
+
+/** Explains why `kubectl scale`, or replicas in the spec, has no effect while autoscaling decides. */
+function unheeded({ cluster, pools }: Pick<Situation, 'cluster' | 'pools'>): readonly string[] {
+  const { autoscaling, replicas } = cluster.spec;
+  const own = pools.find(({ pool }) => pool.name === defaultPool(cluster).name);
+  if (autoscaling.mode !== 'Auto' || own === undefined || own.desired === replicas) return [];
+  return [
+    `spec.replicas, ${replicas}, was only to begin with: set minReplicas and maxReplicas, or autoscaling.mode to Manual`,
+  ];
+}
+
+/** Whether brokers fail to report their load. */
+export function capacityStale({ pools }: Situation): Verdict {
+  const type = 'CapacityStale';
+  const stale = pools.flatMap(({ scale, pods }) => scale?.stale ?? neverHeard(pods));
+  if (stale.length === 0) {
+    return { type, status: 'False', reason: 'Fresh', message: 'every ready broker tells its load' };
+  }
+  const failures = pools
+    .flatMap(({ pods }) => pods)
+    .flatMap(({ name, answers }) =>
+      stale.includes(name) && answers.failure !== undefined ? [answers.failure] : [],
+    );
+  const why = failures.length > 0 ? ` (${failures[0]})` : '';
+  const message =
+    `${listed(stale)} did not answer GET /capacity lately${why}: see that the operator may reach the HTTP port, by ` +
+    'spec.networkPolicy.http too; until then no broker is replaced, or taken away for low load';
+  return { type, status: 'True', reason: 'NoAnswer', message };
+}
+
+/** Ready brokers that have never answered the operator. */
+function neverHeard(pods: readonly PodView[]): readonly string[] {
+  return pods
+    .filter(({ ready, answers }) => ready && answers.capacity === undefined && answers.failure !== undefined)
+    .map(({ name }) => name);
+}
+
+/** Whether a single shard has more load than a broker should have. */
+export function shardHot({ cluster, pools }: Situation): Verdict {
+  const type = 'ShardHot';
+  const shards = pools.flatMap(({ scale }) => scale?.hot ?? []);
+  const hot = shards.map(({ shard }) => String(shard));
+  if (hot.length === 0) {
+    return { type, status: 'False', reason: 'Even', message: 'no shard is too much for one broker' };
+  }
+  const target = amount(cluster.spec.autoscaling.targets.tasksPerSecond);
+  const [which, theirs] =
+    hot.length === 1 ? [`shard ${hot[0]} alone gets`, 'its'] : [`shards ${listed(hot)} each get`, 'their'];
+  const mailboxes = shards.flatMap(busiestMailbox).slice(0, MAX_HOT_MAILBOXES);
+  const cause = mailboxes.length === 0 ? '' : ` (${mailboxes.join('; ')})`;
+  const message =
+    `${which} more than ${target} tasks/s${cause}, and more brokers don't help: give ${theirs} busiest task type a ` +
+    `rule with spread, or ${theirs} agents a pool of their own`;
+  return { type, status: 'True', reason: 'AboveTarget', message };
+}
+
+function busiestMailbox({ shard, mailbox }: HotShard): readonly string[] {
+  if (mailbox === undefined) return [];
+  const namespace = mailbox.namespace === undefined ? '' : ` in namespace ${mailbox.namespace}`;
+  return [`the busiest mailbox of shard ${shard} is ${JSON.stringify(mailbox.name)}${namespace}`];
+}
+
+/** Whether a broker is being drained. */
+export function draining({ pools }: Situation): Verdict {
+  const type = 'Draining';
+  const drains = pools.flatMap(({ drain }) => (drain === undefined ? [] : [drain]));
+  if (drains.length === 0)
+    return { type, status: 'False', reason: 'None', message: 'no broker is being emptied' };
+  const causes = { ScaleDown: 'fewer are needed', Update: 'it is to be replaced' };
+  const message = drains.map(({ pod, cause }) => `${pod} is being emptied: ${causes[cause]}`).join('; ');
+  return { type, status: 'True', reason: drains[0]!.cause, message };
+}
+
+/** The judgements for all conditions, before they are merged with the previous ones. */
+export type Verdicts = readonly Verdict[];
+
+/** The reasons of the other conditions if a cluster is in its desired state. */
+const GOOD = { Degraded: 'AsExpected', Available: 'BrokersReady', Progressing: 'Complete' };
+
+/** Whether nothing is wrong, missing or in progress. `kubectl wait`, Helm and GitOps tools rely on this condition. */
+function ready(judged: Verdicts): Verdict {
+  const [why] = Object.entries(GOOD).flatMap(([type, good]) =>
+    judged.filter((each) => each.type === type && each.reason !== good),
+  );
+  if (why !== undefined) return { ...why, type: 'Ready', status: 'False' };
+  return { type: 'Ready', status: 'True', reason: 'Complete', message: 'all brokers work as the spec says' };
+}
+
+/** Judges all conditions. */
+export function verdicts(situation: Situation): Verdicts {
+  const judged = [available, progressing, degraded, scalingActive, capacityStale, shardHot, draining].map(
+    (judge) => judge(situation),
+  );
+  return [ready(judged), ...judged];
+}

@@ -1,0 +1,105 @@
+import type { BrokerClusterStatus, PoolStatus } from '../../api/status.ts';
+import type { LostPod } from './pod-health.ts';
+import type { PodView } from '../pod-view.ts';
+import { POD_LOST } from './conditions.ts';
+import type { Situation } from './conditions.ts';
+import { counted, listed } from '../format.ts';
+
+/** An Event to record about the cluster. */
+export interface PlannedEvent {
+  readonly type: 'Normal' | 'Warning';
+  /** One word in CamelCase. */
+  readonly reason: string;
+  readonly message: string;
+}
+
+/** The Events for what has changed between the current status and the next one. */
+export function eventsOf(situation: Situation, next: BrokerClusterStatus): readonly PlannedEvent[] {
+  const { cluster, pools, foreignAutoscalers } = situation;
+  const { status: before } = cluster;
+  const events = [...lossEvents(situation), ...updateEvents(situation, next)];
+  const say = (type: PlannedEvent['type'], reason: string, message: string): void =>
+    void events.push({ type, reason, message });
+
+  for (const pool of pools) {
+    const former = before.pools?.find(({ name }) => name === pool.pool.name);
+    const where = pools.length > 1 ? `Pool ${pool.pool.name}: ` : '';
+    const change = newChange(
+      former,
+      next.pools?.find(({ name }) => name === pool.pool.name),
+    );
+    if (change !== undefined) {
+      const what = change.to > change.from ? 'ScalingUp' : 'ScalingDown';
+      say('Normal', what, where + change.reason);
+    } else if (former !== undefined && former.desired !== pool.desired) {
+      const what = pool.desired > former.desired ? 'ScalingUp' : 'ScalingDown';
+      say('Normal', what, `${where}${former.desired} → ${pool.desired}: as the spec says`);
+    }
+    if (pool.drain !== undefined && former?.drain?.uid !== pool.drain.uid) {
+      say('Normal', 'Draining', `${pool.drain.pod} is told to hand over what it has`);
+    }
+    for (const { name } of pool.keep) say('Normal', 'DrainCancelled', `${name} may stay after all`);
+    for (const { pod, reason } of pool.remove) say('Normal', 'Removing', `${pod.name}: ${reason}`);
+    if (pool.step?.step === 'remove' && pool.remove.length === 0)
+      say('Normal', 'Removing', where + pool.step.reason);
+  }
+
+  for (const { type, status, reason, message } of next.conditions ?? []) {
+    const former = before.conditions?.find((condition) => condition.type === type);
+    const changed = former?.status !== status || former.reason !== reason;
+    if (!changed) continue;
+    // Each lost pod has its own Event.
+    if (type === 'Degraded' && status === 'True' && reason !== POD_LOST) say('Warning', reason, message);
+    if (type === 'Degraded' && status === 'False' && former?.status === 'True')
+      say('Normal', 'Recovered', 'what was wrong is right again');
+    if ((type === 'CapacityStale' || type === 'ShardHot') && status === 'True') say('Warning', type, message);
+    if (type === 'Available' && status === 'True') say('Normal', 'Available', message);
+    if (type === 'Available' && status === 'False' && former?.status === 'True')
+      say('Warning', 'Unavailable', message);
+    if (type === 'ScalingActive' && foreignAutoscalers.length > 0 && reason === 'ForeignAutoscaler')
+      say('Warning', reason, message);
+  }
+  return events;
+}
+
+function lossEvents({ cluster, health }: Situation): readonly PlannedEvent[] {
+  const { lostPods = [] } = cluster.status;
+  return health.lost
+    .filter(({ name }) => !lostPods.includes(name))
+    .map((lost) => ({ type: 'Warning', reason: POD_LOST, message: `lost ${lost.name}: ${causeOf(lost)}` }));
+}
+
+function causeOf({ pod }: LostPod): string {
+  if (pod?.nodeLostSince !== undefined) return `node ${pod.node ?? ''} does not answer`;
+  if (pod === undefined || pod.deleting) return 'the pod was deleted or evicted';
+  return pod.trouble?.reason ?? 'the pod is not ready';
+}
+
+function updateEvents(
+  { cluster, pools, nats }: Situation,
+  next: BrokerClusterStatus,
+): readonly PlannedEvent[] {
+  const [was, is] = [cluster.status, next].map(({ updateStartTime }) => updateStartTime !== undefined);
+  if (was === is) return [];
+  if (was === true)
+    return [{ type: 'Normal', reason: 'UpdateCompleted', message: 'all pods run the current spec' }];
+  const brokers = pools.reduce((sum, { pods, revision }) => sum + outdated(pods, revision), 0);
+  const servers = nats === undefined ? 0 : outdated(nats.pods, nats.revision);
+  const what = [
+    ...(brokers > 0 ? [counted(brokers, 'broker')] : []),
+    ...(servers > 0 ? [counted(servers, 'NATS server')] : []),
+  ];
+  return [{ type: 'Normal', reason: 'UpdateStarted', message: `${listed(what)} to replace` }];
+}
+
+function outdated(pods: readonly PodView[], revision: string): number {
+  return pods.filter((pod) => pod.revision !== revision).length;
+}
+
+function newChange(before: PoolStatus | undefined, next: PoolStatus | undefined) {
+  const last = next?.scaling?.changes?.at(-1);
+  const former = before?.scaling?.changes?.at(-1);
+  if (last === undefined || before === undefined) return undefined;
+  const same = former?.time === last.time && former.to === last.to;
+  return same || before.desired === last.to ? undefined : last;
+}

@@ -1,0 +1,21 @@
+import type { BrokerClusterSpec } from '../../api/spec.ts';
+import type { Failure } from '../../api/status.ts';
+import { rolloutsOf } from './conditions.ts';
+import type { Situation } from './conditions.ts';
+
+/** The failures that lose no acknowledged task. A stronger setting counts only when every pod runs with it. */
+export function survivedFailures(situation: Situation): Failure[] {
+  const { spec, status } = situation.cluster;
+  const configured = configuredFailures(spec.durability);
+  if (rolloutsOf(situation).every(({ state }) => state === 'done')) return configured;
+  const { survives = ['BrokerLoss'] } = status;
+  return configured.filter((failure) => survives.includes(failure));
+}
+
+function configuredFailures({ replicas, storage, sync }: BrokerClusterSpec['durability']): Failure[] {
+  const failures: Failure[] = ['BrokerLoss'];
+  if (storage === 'file') failures.push('NatsRestart');
+  if (replicas >= 3) failures.push('NatsVolumeLoss');
+  if (storage === 'file' && sync === 'always') failures.push('PowerFailure');
+  return failures;
+}

@@ -1,0 +1,39 @@
+import type { Condition } from '../../api/status.ts';
+import { formatTime } from '../format.ts';
+
+/** The types of conditions. */
+export type ConditionType =
+  | 'Ready'
+  | 'Available'
+  | 'Progressing'
+  | 'Degraded'
+  | 'ScalingActive'
+  | 'CapacityStale'
+  | 'ShardHot'
+  | 'Draining';
+
+/** The current judgement for a condition, before it is merged with the previous one. */
+export interface Verdict {
+  readonly type: ConditionType;
+  readonly status: Condition['status'];
+  /** One word in CamelCase. */
+  readonly reason: string;
+  /** The reason, and what to do. */
+  readonly message: string;
+}
+
+/** The conditions to write. `lastTransitionTime` changes only with `status`. Conditions of others are kept. */
+export function mergeConditions(
+  before: readonly Condition[],
+  verdicts: readonly Verdict[],
+  generation: number,
+  now: number,
+): readonly Condition[] {
+  const merged = verdicts.map((verdict): Condition => {
+    const former = before.find(({ type }) => type === verdict.type);
+    const since = former?.status === verdict.status ? former.lastTransitionTime : formatTime(now);
+    return { ...verdict, observedGeneration: generation, lastTransitionTime: since };
+  });
+  const own = new Set<string>(verdicts.map(({ type }) => type));
+  return [...merged, ...before.filter(({ type }) => !own.has(type))];
+}

@@ -1,0 +1,45 @@
+import type { BrokerClusterStatus } from '../../api/status.ts';
+import { PAUSE } from '../context.ts';
+import { rolloutsOf } from './conditions.ts';
+import type { Situation, Verdicts } from './conditions.ts';
+
+/** Reasons of `Progressing` while new pods start and receive their shards, whatever the cause. */
+const STARTING = new Set(['Starting', 'NatsStarting', 'ShardsMoving']);
+const PAUSED = new Set(['Paused', 'UpdatePaused', 'UpdateManual']);
+const UPDATING = new Set(['Updating', 'NatsUpdating', 'NatsRotating']);
+
+/** Whether an update is in progress: from when pods may be replaced until the last new pod serves its shards. */
+export function isUpdating(situation: Situation, judged: Verdicts): boolean {
+  const { status, metadata } = situation.cluster;
+  const paused = metadata.annotations[PAUSE] === 'true';
+  const unfinished = rolloutsOf(situation).filter(({ state }) => state !== 'done');
+  if (status.updateStartTime === undefined)
+    return !paused && unfinished.some(({ state }) => state !== 'paused');
+  return paused || unfinished.length > 0 || STARTING.has(progressReason(judged));
+}
+
+/** The summary of the conditions in one word. `updating`: the result of {@link isUpdating}. */
+export function phaseOf(
+  situation: Situation,
+  judged: Verdicts,
+  updating: boolean,
+): BrokerClusterStatus['phase'] {
+  const is = (type: string): boolean => judged.some((each) => each.type === type && each.status === 'True');
+  const reason = progressReason(judged);
+  if (is('Degraded')) return 'Degraded';
+  if (PAUSED.has(reason)) return 'Paused';
+  if (!is('Progressing')) return is('Available') ? 'Ready' : 'Pending';
+  if (updating || UPDATING.has(reason)) return 'Updating';
+  if (!is('Available') || situation.cluster.status.phase === 'Creating') return 'Creating';
+  return reason === 'ShardsMoving' && !isScaling(situation) ? 'Rebalancing' : 'Scaling';
+}
+
+/** Whether the number of brokers has changed, and the shards have not settled since. */
+function isScaling({ cluster: { status }, pools }: Situation): boolean {
+  const desired = pools.reduce((sum, pool) => sum + pool.desired, 0);
+  return status.phase === 'Scaling' || status.desiredBrokers !== desired;
+}
+
+function progressReason(judged: Verdicts): string {
+  return judged.find(({ type }) => type === 'Progressing')?.reason ?? '';
+}

@@ -1,0 +1,101 @@
+import type { BrokerClusterStatus, PoolStatus } from '../../api/status.ts';
+import { mergeConditions } from './merge-conditions.ts';
+import { defaultPool, host, nameOf, selector } from '../context.ts';
+import { isUpdating, phaseOf } from './phase.ts';
+import type { PoolPlan } from '../pools/pool.ts';
+import { survivedFailures } from './fault-tolerance.ts';
+import { verdicts } from './conditions.ts';
+import type { Situation } from './conditions.ts';
+import { formatTime } from '../format.ts';
+
+/**
+ * Figures are updated only if they have changed by more than this share, because each write wakes everybody who
+ * watches.
+ */
+const FIGURE_CHANGE = 0.2;
+
+/** The status to write; equal to the current one if nothing has happened. */
+export function statusOf(situation: Situation, now: number): BrokerClusterStatus {
+  const { cluster, pools, nats, health, placement } = situation;
+  const { status, metadata, spec } = cluster;
+  const judged = verdicts(situation);
+  const updating = isUpdating(situation, judged);
+  const first = pools.find(({ pool }) => pool.name === defaultPool(cluster).name);
+  const pods = pools.flatMap((pool) => pool.pods);
+  const desired = pools.reduce((sum, pool) => sum + pool.desired, 0);
+  return {
+    observedGeneration: metadata.generation,
+    phase: phaseOf(situation, judged, updating),
+    ready: `${pods.filter(({ ready }) => ready).length}/${desired}`,
+    brokers: pods.length,
+    desiredBrokers: desired,
+    replicas: first?.pods.length ?? 0,
+    selector: Object.entries(selector(cluster, 'broker', first?.pool.name))
+      .map(([name, value]) => `${name}=${value}`)
+      .join(','),
+    ...figures(status, pools),
+    endpoint: `${host(cluster, nameOf.clients(cluster))}:${spec.service.port}`,
+    ...(nats === undefined
+      ? {}
+      : { natsReady: `${nats.pods.filter(({ ready }) => ready).length}/${nats.servers}` }),
+    survives: survivedFailures(situation),
+    ...(health.ready.length === 0 ? {} : { readyPods: [...health.ready] }),
+    ...(health.lost.length === 0 ? {} : { lostPods: health.lost.map(({ name }) => name) }),
+    ...(updating ? { updateStartTime: status.updateStartTime ?? formatTime(now) } : {}),
+    ...(placement.status === undefined ? {} : { placement: placement.status }),
+    pools: pools.map((pool) => poolStatus(pool)),
+    conditions: [...mergeConditions(status.conditions ?? [], judged, metadata.generation, now)],
+  };
+}
+
+function poolStatus({ pool, pods, desired, revision, rollout, scale, drain }: PoolPlan): PoolStatus {
+  return {
+    name: pool.name,
+    replicas: pods.length,
+    ready: pods.filter(({ ready }) => ready).length,
+    updated: rollout.updated,
+    desired,
+    revision,
+    ...(scale === undefined ? {} : { scaling: scale.history }),
+    ...(drain === undefined ? {} : { drain }),
+  };
+}
+
+type Figures = Pick<BrokerClusterStatus, 'agents' | 'tasksPerSecond' | 'load'>;
+
+function figures(before: Figures, pools: readonly PoolPlan[]): Figures {
+  const documents = pools.flatMap(({ pods }) =>
+    pods.flatMap(({ answers }) => (answers.capacity === undefined ? [] : [answers.capacity])),
+  );
+  if (documents.length === 0) return pick(before);
+  const load = Math.max(...documents.map(({ loadScore }) => loadScore));
+  const shown = Number.parseInt(before.load ?? '', 10) / 100;
+  return {
+    agents: calm(
+      before.agents,
+      documents.reduce((sum, { activeAgents }) => sum + activeAgents, 0),
+    ),
+    tasksPerSecond: calm(
+      before.tasksPerSecond,
+      documents.reduce((sum, { tasksPerSecond }) => sum + tasksPerSecond, 0),
+    ),
+    // A difference of less than ten points does not count.
+    load: Math.abs(load - shown) < 0.1 ? before.load : `${Math.round(load * 100)}%`,
+  };
+}
+
+function pick({ agents, tasksPerSecond, load }: Figures): Figures {
+  return {
+    ...(agents === undefined ? {} : { agents }),
+    ...(tasksPerSecond === undefined ? {} : { tasksPerSecond }),
+    ...(load === undefined ? {} : { load }),
+  };
+}
+
+/** The previous figure if it is still about right, otherwise the new one with two digits. */
+function calm(before: number | undefined, now: number): number {
+  const rounded = Number(now.toPrecision(2));
+  const value = Math.round(rounded);
+  if (before === undefined || (before === 0) !== (value === 0)) return value;
+  return Math.abs(now - before) <= FIGURE_CHANGE * before ? before : value;
+}

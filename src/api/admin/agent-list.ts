@@ -1,0 +1,83 @@
+import { create } from '@bufbuild/protobuf';
+import type { Broker } from '../../broker/broker.ts';
+import type { Scoped } from '../../broker/rpc/method.ts';
+import { scopedQuestionOf } from '../../broker/rpc/method.ts';
+import type { BrokersQuestion } from '../../broker/rpc/router.ts';
+import type { Seat } from '../../broker/sessions/binding.ts';
+import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import { bareName, isIn } from '../../core/namespace.ts';
+import type {
+  AgentView,
+  ListAgentsRequest,
+  ListAgentsResponse,
+} from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { Admin, AgentViewSchema, ListAgentsResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import { polled } from '../../auth/access-control.ts';
+import { mergedPage, Page } from '../page.ts';
+
+/** Lists the agents of the whole cluster, once for each of their attachments. */
+export class AgentList {
+  private readonly broker: Broker;
+  private readonly question: BrokersQuestion<Scoped<ListAgentsRequest>, ListAgentsResponse>;
+
+  constructor(broker: Broker) {
+    this.broker = broker;
+    this.question = broker.router.toBrokers(scopedQuestionOf(Admin.method.listAgents), (question, done) =>
+      done(undefined, this.here(question)),
+    );
+  }
+
+  /** Returns one page. */
+  async list(question: Scoped<ListAgentsRequest>): Promise<ListAgentsResponse> {
+    const answers = await polled(this.question, question);
+    const pages = answers.map(({ response, error }) => {
+      if (!response) throw error!;
+      return { items: response.agents, nextPageToken: response.nextPageToken };
+    });
+    const { items: agents, nextPageToken } = mergedPage(pages, agentKey, question.request);
+    return create(ListAgentsResponseSchema, { agents, nextPageToken });
+  }
+
+  private here({ namespace, request }: Scoped<ListAgentsRequest>): ListAgentsResponse {
+    const page = new Page<AgentView>(request);
+    for (const session of this.broker.sessions.values()) {
+      for (const seat of session.seats()) {
+        const { agent, number: attachment } = seat.spec;
+        if (!isIn(namespace, agent) || !bareName(agent).startsWith(request.prefix)) continue;
+        page.offer(agentKey({ agent, sessionId: session.session, attachment }), () =>
+          agentView(session, seat),
+        );
+      }
+    }
+    const { items: agents, nextPageToken } = page.finish();
+    return create(ListAgentsResponseSchema, { agents, nextPageToken });
+  }
+}
+
+function agentView(session: EdgeSession, seat: Seat): AgentView {
+  const { spec, mailbox, consumers, relayed } = seat;
+  return create(AgentViewSchema, {
+    agent: spec.agent,
+    sessionId: session.session,
+    client: session.client,
+    mailbox,
+    listener: spec.listener,
+    window: consumers[0]?.window ?? seat.window,
+    // The two consumers of a `reply:` mailbox share their count.
+    inFlight: consumers[0]?.inFlight ?? relayed,
+    types: [...spec.types],
+    peer: session.peer,
+    connected: session.connected,
+    attachedAtMs: milliseconds(spec.attachedAt),
+    attachment: spec.number,
+  });
+}
+
+function agentKey({
+  agent,
+  sessionId,
+  attachment,
+}: Pick<AgentView, 'agent' | 'sessionId' | 'attachment'>): string {
+  return `${agent}\n${sessionId}\n${attachment}`;
+}

@@ -1,0 +1,76 @@
+import { create } from '@bufbuild/protobuf';
+import type { Broker } from '../../broker/broker.ts';
+import { questionOf } from '../../broker/rpc/method.ts';
+import type { BrokersQuestion } from '../../broker/rpc/router.ts';
+import type { DrainRequest, DrainResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { Admin, DrainResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { promised } from '../../auth/access-control.ts';
+import type { BrokerStatus } from './status.ts';
+
+/** How long to wait for each of the others, in milliseconds. */
+const TIMEOUT_MS = 2000;
+
+/** The dependencies of a {@link PodDrain}. */
+export interface PodDrainOptions {
+  readonly broker: Broker;
+  readonly status: BrokerStatus;
+  /** Called when somebody has started a drain of this broker, or cancelled it. */
+  readonly drains?: ((draining: boolean) => void) | undefined;
+  /** Whether that broker is in the same pod, and drains together with this one. By default, none does. */
+  readonly isBeside?: ((broker: string) => boolean) | undefined;
+}
+
+/** Drains this broker together with all others in its pod. */
+export class PodDrain {
+  private readonly options: PodDrainOptions;
+  private readonly question: BrokersQuestion<DrainRequest, DrainResponse>;
+
+  constructor(options: PodDrainOptions) {
+    this.options = options;
+    this.question = options.broker.router.toBrokers(questionOf(Admin.method.drain), (_request, done) =>
+      done(undefined, this.here()),
+    );
+  }
+
+  /** Starts, cancels or reports a drain of this broker, and of all others in its pod. */
+  async drain(request: DrainRequest): Promise<DrainResponse> {
+    const { status, drains, isBeside = () => false, broker } = this.options;
+    if (request.cancel) status.drain.cancel();
+    else if (!request.status) status.drain.start();
+    if (request.cancel || !request.status) drains?.(!request.cancel);
+    const here = this.here();
+    const beside = broker.cluster.members().filter(({ id }) => id !== broker.id && isBeside(id));
+    const others = await Promise.all(
+      beside.map(({ id }) =>
+        promised<DrainResponse>((done) => this.question.of(id, request, TIMEOUT_MS, done)).catch(
+          // It may have ended, and soon be no member any more.
+          () => create(DrainResponseSchema),
+        ),
+      ),
+    );
+    const all = [here, ...others];
+    const sum = (left: 'shardsLeft' | 'sessionsLeft' | 'leasesLeft'): number =>
+      all.reduce((total, one) => total + one[left], 0);
+    return create(DrainResponseSchema, {
+      draining: here.draining,
+      finished: all.every(({ finished }) => finished),
+      shardsLeft: sum('shardsLeft'),
+      sessionsLeft: sum('sessionsLeft'),
+      leasesLeft: sum('leasesLeft'),
+      tasksLeft: all.reduce((total, { tasksLeft }) => total + tasksLeft, 0n),
+    });
+  }
+
+  /** How far this broker is. `shardsLeft` is 0 if there is no other one that could take over the shards. */
+  private here(): DrainResponse {
+    const { state, shards, sessions, activeTasks } = this.options.status.drain.status();
+    return create(DrainResponseSchema, {
+      shardsLeft: shards,
+      draining: state !== 'serving',
+      finished: state === 'drained',
+      sessionsLeft: sessions,
+      leasesLeft: activeTasks,
+      tasksLeft: BigInt(this.options.broker.owners.reduce((sum, { state }) => sum + state.tasks.count, 0)),
+    });
+  }
+}

@@ -1,0 +1,142 @@
+import { create } from '@bufbuild/protobuf';
+import type { Broker } from '../../broker/broker.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
+import type { Done } from '../../std/done.ts';
+import type { Scoped } from '../../broker/rpc/method.ts';
+import { scopedQuestionOf } from '../../broker/rpc/method.ts';
+import type { Served, ShardQuestion } from '../../broker/rpc/router.ts';
+import { bareName, isIn } from '../../core/namespace.ts';
+import type { Clock } from '../../std/clock.ts';
+import type {
+  ListMailboxesRequest,
+  ListMailboxesResponse,
+  MailboxView,
+} from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import {
+  Admin,
+  ListMailboxesResponseSchema,
+  MailboxViewSchema,
+} from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { promised } from '../../auth/access-control.ts';
+import { mergedPage, Page } from '../page.ts';
+
+/** How many mailboxes are examined per turn of the event loop. */
+const SLICE = 20_000;
+
+/** Lists the mailboxes of the whole cluster. */
+export class MailboxList {
+  private readonly broker: Broker;
+  private readonly clock: Clock;
+  private readonly question: ShardQuestion<Scoped<ListMailboxesRequest>, ListMailboxesResponse>;
+
+  constructor(broker: Broker, clock: Clock) {
+    this.broker = broker;
+    this.clock = clock;
+    this.question = broker.router.aboutShards(
+      scopedQuestionOf(Admin.method.listMailboxes),
+      true,
+      (question, shards, done) => this.here(question, shards, done),
+    );
+  }
+
+  /** Returns one page. */
+  async list(question: Scoped<ListMailboxesRequest>): Promise<ListMailboxesResponse> {
+    const { request } = question;
+    const { answers, missingPools } = await promised<Served<ListMailboxesResponse>>((done) =>
+      this.question.ofServed(question, done),
+    );
+    const pages = answers.map(({ mailboxes: items, nextPageToken }) => ({ items, nextPageToken }));
+    const keyOf = ({ mailbox, queued, running }: MailboxView): string =>
+      mailboxKey(request, mailbox, Number(queued + running));
+    const { items: mailboxes, nextPageToken } = mergedPage(pages, keyOf, request);
+    return create(ListMailboxesResponseSchema, { mailboxes, nextPageToken, missingPools });
+  }
+
+  private here(
+    { namespace, request }: Scoped<ListMailboxesRequest>,
+    shards: readonly number[],
+    done: Done<ListMailboxesResponse>,
+  ): void {
+    const { broker, clock } = this;
+    const page = new Page<MailboxView>(request);
+    const now = clock.now();
+    const all = mailboxesOf(shards.map((shard) => broker.shards.owner(shard)!));
+    // Computed once for each shard, and only if the page shows one of its mailboxes with dead letters.
+    const deaths = new Map<Owner, ReadonlyMap<number, number>>();
+    const oldestDeath = (owner: Owner, mailbox: number): number | undefined => {
+      if (!deaths.has(owner)) deaths.set(owner, oldestDeaths(owner));
+      return deaths.get(owner)!.get(mailbox);
+    };
+    const step = (): void => {
+      for (let left = SLICE; left > 0; left--) {
+        const next = all.next();
+        if (next.done) {
+          const { items: mailboxes, nextPageToken } = page.finish();
+          return done(undefined, create(ListMailboxesResponseSchema, { mailboxes, nextPageToken }));
+        }
+        const [owner, name, held] = next.value;
+        const key = mailboxKey(request, name, held);
+        if (!page.fits(key) || !isIn(namespace, name) || !bareName(name).startsWith(request.prefix)) continue;
+        page.offer(key, () => mailboxView(owner, name, now, oldestDeath));
+      }
+      clock.soon(step);
+    };
+    step();
+  }
+}
+
+function* mailboxesOf(
+  owners: readonly Owner[],
+): Generator<readonly [owner: Owner, mailbox: string, held: number], undefined> {
+  for (const owner of owners) {
+    const { mailboxes } = owner.state;
+    for (const [name, id] of mailboxes.entries())
+      yield [owner, name, mailboxes.queued[id]! + mailboxes.leased[id]!];
+  }
+}
+
+/** For each mailbox, when its oldest dead letter died. */
+function oldestDeaths({ state: { deaths, tasks } }: Owner): ReadonlyMap<number, number> {
+  const oldest = new Map<number, number>();
+  for (const [slot, { at }] of deaths) {
+    const mailbox = tasks.mailbox[slot]!;
+    oldest.set(mailbox, Math.min(at, oldest.get(mailbox) ?? Infinity));
+  }
+  return oldest;
+}
+
+function mailboxView(
+  owner: Owner,
+  mailbox: string,
+  now: number,
+  oldestDeath: (owner: Owner, mailbox: number) => number | undefined,
+): MailboxView {
+  const { shard, state, ready, subscriptions } = owner;
+  const { mailboxes } = state;
+  const id = mailboxes.find(mailbox);
+  if (id < 0) return create(MailboxViewSchema, { mailbox, shard });
+  const workers = subscriptions.workers(id);
+  const queued = mailboxes.queued[id]!;
+  const dead = mailbox.startsWith('dead:');
+  const delayed = dead ? 0 : Math.max(0, queued - ready.count(id));
+  const since = (dead ? oldestDeath(owner, id) : ready.oldest(id)) ?? now;
+  return create(MailboxViewSchema, {
+    mailbox,
+    shard,
+    queued: BigInt(queued),
+    delayed: BigInt(delayed),
+    running: BigInt(mailboxes.leased[id]!),
+    bytes: BigInt(mailboxes.bytes[id]!),
+    workers: workers.length,
+    listeners: subscriptions.listeners(id).length,
+    credit: workers.reduce((sum, { free }) => sum + free, 0),
+    oldestMs: BigInt(Math.max(0, Math.floor(now - since))),
+  });
+}
+
+/** The key by which mailboxes are sorted. */
+function mailboxKey({ fullestFirst }: ListMailboxesRequest, mailbox: string, held: number): string {
+  if (!fullestFirst) return mailbox;
+  // Keys are compared as text, and the one for the largest number must come first.
+  return `${(Number.MAX_SAFE_INTEGER - held).toString().padStart(16, '0')}\n${mailbox}`;
+}

@@ -1,0 +1,125 @@
+import type { Owner } from '../../broker/owner/owner.ts';
+import { Kind } from '../../core/shard/task-table.ts';
+import type { Clock } from '../../std/clock.ts';
+
+/** What the mailboxes of a broker hold, and how much of it is not being worked on. */
+export interface Census {
+  /** Tasks and results that wait; dead letters are counted apart, and kept results not at all. */
+  queued: number;
+  active: number;
+  queuedBytes: number;
+  /** The highest age among the tasks that are next in line in their mailboxes. */
+  oldestSeconds: number;
+  /** How many tasks are waiting although a worker has free credit. */
+  backlog: number;
+  mailboxes: number;
+  /**
+   * How many tasks are waiting in mailboxes without attachments, and how many such mailboxes there are. Results and
+   * dead letters don't count: they are meant to wait.
+   */
+  unserved: number;
+  unservedMailboxes: number;
+  oldestUnservedSeconds: number;
+  deadLetters: number;
+}
+
+type Pace = Pick<Clock, 'now' | 'soon'>;
+
+/**
+ * Yields each owner in a turn of the event loop of its own, because the broker delivers nothing while it counts, and is
+ * asked every few seconds. For the same reason, the counts look at no names, and allocate nothing for a mailbox.
+ */
+async function* inTurns(owners: readonly Owner[], clock: Pace): AsyncGenerator<Owner> {
+  for (const owner of [...owners]) {
+    await new Promise<void>((resolve) => clock.soon(resolve));
+    yield owner;
+  }
+}
+
+/** Counts what all mailboxes of these owners hold. */
+export async function census(owners: readonly Owner[], clock: Pace): Promise<Census> {
+  const sum: Census = {
+    queued: 0,
+    active: 0,
+    queuedBytes: 0,
+    oldestSeconds: 0,
+    backlog: 0,
+    mailboxes: 0,
+    unserved: 0,
+    unservedMailboxes: 0,
+    oldestUnservedSeconds: 0,
+    deadLetters: 0,
+  };
+  for await (const owner of inTurns(owners, clock)) addMailboxes(sum, owner, clock.now());
+  return sum;
+}
+
+function addMailboxes(sum: Census, { state, ready, subscriptions }: Owner, now: number): void {
+  const { mailboxes } = state;
+  sum.queuedBytes += state.bytes;
+  sum.mailboxes += mailboxes.size;
+  sum.deadLetters += state.deaths.size;
+  sum.queued -= state.deaths.size;
+  for (let id = 0; id < mailboxes.end; id++) {
+    sum.queued += mailboxes.queued[id]!;
+    sum.active += mailboxes.leased[id]!;
+    if (mailboxes.isKept(id)) sum.deadLetters -= mailboxes.queued[id]!;
+    const count = ready.count(id);
+    if (count === 0) continue;
+    const age = (now - ready.oldest(id)) / 1000;
+    sum.oldestSeconds = Math.max(sum.oldestSeconds, age);
+    if (subscriptions.idle(id)) sum.backlog += count;
+    if (mailboxes.isForReplies(id) || subscriptions.attachedTo(id)) continue;
+    sum.unserved += count;
+    sum.unservedMailboxes++;
+    sum.oldestUnservedSeconds = Math.max(sum.oldestUnservedSeconds, age);
+  }
+}
+
+/** The longest time that a worker has held a task, in seconds, for each label of the task types. */
+export async function oldestHeld(
+  owners: readonly Owner[],
+  clock: Pace,
+  labelOf: (type: string) => string,
+): Promise<ReadonlyMap<string, number>> {
+  const oldest = new Map<string, number>();
+  for await (const { state, holders } of inTurns(owners, clock)) {
+    const { tasks, types } = state;
+    const since = new Map<number, number>();
+    holders.forEach((slot) => {
+      if (tasks.kind[slot] !== Kind.task) return;
+      const type = tasks.type[slot]!;
+      if (holders.since(slot) < (since.get(type) ?? Infinity)) since.set(type, holders.since(slot));
+    });
+    for (const [type, at] of since) {
+      const label = labelOf(types.text(type));
+      oldest.set(label, Math.max((clock.now() - at) / 1000, oldest.get(label) ?? 0));
+    }
+  }
+  return oldest;
+}
+
+/** The attachments to the mailboxes of a broker, and the credit of its workers. */
+export interface Attached {
+  workers: number;
+  listeners: number;
+  /** How many tasks the workers hold, and how many more they would take. */
+  usedCredit: number;
+  freeCredit: number;
+}
+
+/** Counts the attachments to all mailboxes of these owners. */
+export async function attached(owners: readonly Owner[], clock: Pace): Promise<Attached> {
+  const sum: Attached = { workers: 0, listeners: 0, usedCredit: 0, freeCredit: 0 };
+  for await (const { subscriptions } of inTurns(owners, clock)) {
+    subscriptions.forEach(({ listener, inFlight, free }) => {
+      if (listener) sum.listeners++;
+      else {
+        sum.workers++;
+        sum.usedCredit += inFlight;
+        sum.freeCredit += free;
+      }
+    });
+  }
+  return sum;
+}

@@ -1,0 +1,73 @@
+import { create } from '@bufbuild/protobuf';
+import type { Broker } from '../../broker/broker.ts';
+import { message } from '../../broker/rpc/method.ts';
+import type { BrokersQuestion } from '../../broker/rpc/router.ts';
+import type { Member } from '../../cluster/cluster.ts';
+import type { BrokerView, DescribeClusterRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { BrokerViewSchema, DescribeClusterRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import { polled } from '../../auth/access-control.ts';
+import type { BrokerFacts } from './status.ts';
+
+/**
+ * How long to wait for each broker, in milliseconds. After that, it is described with what this broker knows about it.
+ */
+const TIMEOUT_MS = 1000;
+
+/** The brokers of the cluster, as they describe themselves. */
+export class MemberViews {
+  private readonly broker: Broker;
+  private readonly question: BrokersQuestion<DescribeClusterRequest, BrokerView>;
+
+  constructor(broker: Broker, describe: () => BrokerFacts) {
+    this.broker = broker;
+    this.question = broker.router.toBrokers(
+      {
+        name: 'DescribeBroker',
+        request: message(DescribeClusterRequestSchema),
+        response: message(BrokerViewSchema),
+      },
+      (_request, done) => done(undefined, create(BrokerViewSchema, describe())),
+    );
+  }
+
+  /** All brokers, sorted by id. */
+  async views(): Promise<BrokerView[]> {
+    const request = create(DescribeClusterRequestSchema);
+    const answers = await polled(this.question, request, TIMEOUT_MS);
+    const said = new Map(answers.map(({ broker, response }) => [broker, response]));
+    return this.broker.cluster.members().map((member) => this.viewOf(member, said.get(member.id)));
+  }
+
+  /** Addresses and versions only, without figures about other namespaces. */
+  addresses(): BrokerView[] {
+    return this.broker.cluster
+      .members()
+      .map(({ id, address, version, level, draining }) =>
+        create(BrokerViewSchema, { id, address, version, level, draining }),
+      );
+  }
+
+  private viewOf(member: Member, said: BrokerView | undefined): BrokerView {
+    const { cluster, shards } = this.broker;
+    const { id, address, version, level, joinedAt, draining, pool } = member;
+    const vitals = cluster.vitals(id);
+    let served = 0;
+    for (let shard = 0; shard < shards.count; shard++) if (cluster.claim(shard)?.broker === id) served++;
+    const known = {
+      id,
+      version,
+      level,
+      shards: served,
+      sessions: vitals?.sessions ?? 0,
+      agents: vitals?.agents ?? 0,
+      tasksPerSecond: vitals?.tasksPerSecond ?? 0,
+      load: vitals?.loadScore ?? 0,
+      draining,
+      cutOff: true,
+      stalledShards: 0,
+      startedAtMs: milliseconds(joinedAt),
+    };
+    return create(BrokerViewSchema, { ...(said ?? known), address, pool });
+  }
+}

@@ -1,0 +1,181 @@
+import { create } from '@bufbuild/protobuf';
+import type { Broker } from '../../broker/broker.ts';
+import type { Scoped } from '../../broker/rpc/method.ts';
+import { scopedQuestionOf } from '../../broker/rpc/method.ts';
+import type { BrokersQuestion } from '../../broker/rpc/router.ts';
+import { DEFAULT_NAMESPACE } from '../../core/namespace.ts';
+import type { RecentLatencies } from '../../obs/sliding-histogram.ts';
+import type { Clock } from '../../std/clock.ts';
+import { toHubError } from '../../std/errors.ts';
+import type { Latency, StatsRequest, StatsResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { Admin, LatencySchema, StatsResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { polled } from '../../auth/access-control.ts';
+import { durabilityOf } from '../tasks/durability.ts';
+import type { ShardViews } from './shards.ts';
+import type { BrokerStatus } from './status.ts';
+import type { Tenants } from '../quotas/namespace-quotas.ts';
+
+/** The figures that are summed over all brokers. */
+const SUMS = [
+  'tasksPerSecond',
+  'resultsPerSecond',
+  'progressPerSecond',
+  'messagesPerSecond',
+  'accepted',
+  'completed',
+  'failed',
+  'dead',
+  'redelivered',
+  'refused',
+  'sessions',
+  'agents',
+  'queued',
+  'running',
+  'memoryBytes',
+  'cpu',
+  'logBytes',
+  'brokers',
+] as const;
+
+/** The dependencies of {@link Stats}. */
+export interface StatsOptions {
+  readonly broker: Broker;
+  readonly clock: Clock;
+  readonly latencies: RecentLatencies;
+  readonly status: BrokerStatus;
+  readonly tenants: Tenants;
+  readonly shards: ShardViews;
+}
+
+/** The figures of a broker, or of the whole cluster. */
+export class Stats {
+  private readonly options: StatsOptions;
+  private readonly question: BrokersQuestion<Scoped<StatsRequest>, StatsResponse>;
+
+  constructor(options: StatsOptions) {
+    this.options = options;
+    this.question = options.broker.router.toBrokers(
+      scopedQuestionOf(Admin.method.stats),
+      ({ namespace }, done) =>
+        void this.here(namespace).then(
+          (response) => done(undefined, response),
+          (error: unknown) => done(toHubError(error), undefined),
+        ),
+    );
+  }
+
+  /** The figures of this broker or, if asked for, of all. */
+  async of(question: Scoped<StatsRequest>): Promise<StatsResponse> {
+    const here = await this.here(question.namespace);
+    if (!question.request.cluster) return here;
+    const answers = await polled(this.question, question);
+    return mergedStats(
+      here,
+      answers.flatMap(({ broker, response }) => (response && broker !== here.broker ? [response] : [])),
+    );
+  }
+
+  /**
+   * The figures for the members of a namespace. In the default namespace they cover the whole broker, in others only
+   * the namespace itself.
+   */
+  private async here(namespace: string): Promise<StatsResponse> {
+    if (namespace === DEFAULT_NAMESPACE) return this.ofBroker();
+    const { broker, tenants, status, clock } = this.options;
+    const { accepted, perSecond, sessions, agents, queued, running } = tenants.figuresOf(namespace);
+    return create(StatsResponseSchema, {
+      broker: broker.id,
+      version: status.version,
+      uptimeSeconds: (clock.now() - broker.startedAt) / 1000,
+      tasksPerSecond: perSecond,
+      accepted: BigInt(accepted),
+      sessions,
+      agents,
+      queued: BigInt(queued),
+      running: BigInt(running),
+      durability: durabilityOf(broker.log.durability),
+      draining: broker.phase === 'draining',
+      brokers: 1,
+    });
+  }
+
+  private async ofBroker(): Promise<StatsResponse> {
+    const { broker, status, latencies, clock } = this.options;
+    const { metrics } = broker;
+    const tasks = await status.tasks();
+    const capacity = status.capacity(tasks);
+    const shards = this.options.shards.here();
+    const types = [...metrics.taskTypes.entries()].map(([, figures]) => figures);
+    const sum = (values: readonly number[]): bigint =>
+      BigInt(values.reduce((total, value) => total + value, 0));
+    const { routing, processing, endToEnd, append } = latencies.read();
+    const counted = ({ count, ...latency }: typeof routing) => ({ ...latency, count: BigInt(count) });
+    return create(StatsResponseSchema, {
+      broker: broker.id,
+      version: capacity.version,
+      uptimeSeconds: (clock.now() - broker.startedAt) / 1000,
+      ...metrics.rates(),
+      accepted: sum(types.map(({ accepted }) => accepted.value)),
+      completed: sum(types.map(({ completed }) => completed.value)),
+      failed: sum(types.map(({ failed }) => failed.value)),
+      dead: sum(types.map(({ dead }) => dead.value)),
+      redelivered: BigInt(metrics.redelivered.value),
+      refused: sum([...metrics.refused.entries()].map(([, { value }]) => value)),
+      routing: counted(routing),
+      processing: counted(processing),
+      endToEnd: counted(endToEnd),
+      append: counted(append),
+      sessions: broker.sessions.size,
+      agents: status.activeAgents,
+      queued: BigInt(tasks.queued),
+      running: BigInt(tasks.active),
+      memoryBytes: BigInt(capacity.memory),
+      cpu: capacity.cpu,
+      eventLoopUtilization: capacity.eventLoopUtilization,
+      logBytes: shards.reduce((total, { bytes }) => total + bytes, 0n),
+      load: capacity.loadScore,
+      durability: durabilityOf(broker.log.durability),
+      draining: capacity.draining,
+      shards,
+      brokers: 1,
+    });
+  }
+}
+
+/**
+ * Merges the figures of several brokers, in the way that `admin.proto` describes. `first` is the broker that answers.
+ */
+function mergedStats(first: StatsResponse, others: readonly StatsResponse[]): StatsResponse {
+  const all = [first, ...others];
+  const sums = SUMS.map((name) => [name, all.map((one) => one[name]).reduce(plus)]);
+  const slowest = (name: 'routing' | 'processing' | 'endToEnd' | 'append'): Latency =>
+    worst(all.flatMap((one) => one[name] ?? []));
+  return create(StatsResponseSchema, {
+    ...first,
+    ...(Object.fromEntries(sums) as Pick<StatsResponse, (typeof SUMS)[number]>),
+    eventLoopUtilization: Math.max(...all.map((one) => one.eventLoopUtilization)),
+    load: Math.max(...all.map((one) => one.load)),
+    draining: all.every((one) => one.draining),
+    routing: slowest('routing'),
+    processing: slowest('processing'),
+    endToEnd: slowest('endToEnd'),
+    append: slowest('append'),
+    shards: all.flatMap((one) => one.shards).sort((a, b) => a.shard - b.shard),
+  });
+}
+
+function plus<T extends number | bigint>(a: T, b: T): T {
+  return ((a as number) + (b as number)) as T;
+}
+
+function worst(latencies: readonly Latency[]): Latency {
+  const most = (name: 'p50' | 'p90' | 'p99' | 'max'): number =>
+    Math.max(0, ...latencies.map((latency) => latency[name]));
+  return create(LatencySchema, {
+    p50: most('p50'),
+    p90: most('p90'),
+    p99: most('p99'),
+    max: most('max'),
+    count: latencies.reduce((sum, { count }) => sum + count, 0n),
+  });
+}

@@ -1,0 +1,239 @@
+import type { Broker } from '../../broker/broker.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
+import type { Vitals } from '../../cluster/cluster.ts';
+import type { LoadFigures } from '../../core/placement/load.ts';
+import { loadScore } from '../../core/placement/load.ts';
+import { bareName, DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
+import { Rate } from '../../obs/instruments.ts';
+import type { ProcessProbe } from '../../obs/process.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { Capacity } from '../../wire/documents/capacity.ts';
+import type { BrokerView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import type { Census } from './mailbox-totals.ts';
+import { census, oldestHeld } from './mailbox-totals.ts';
+import type { Health } from './health.ts';
+import type { DrainStatus } from '../../transport/http/server.ts';
+import { MailboxTraffic } from './mailbox-traffic.ts';
+
+/** The description that a broker gives of itself. The pool is missing because the list of members has it. */
+export type BrokerFacts = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;
+
+/** The figures at which a broker counts as fully loaded. */
+export interface FullBroker {
+  readonly agents: number;
+  readonly tasksPerSecond: number;
+  readonly memoryBytes: number;
+}
+
+/** The dependencies of a {@link BrokerStatus}. */
+export interface StatusOptions {
+  readonly broker: Broker;
+  readonly process: ProcessProbe;
+  readonly clock: Clock;
+  /** The number of open gRPC connections. */
+  readonly connections: () => number;
+  readonly version: string;
+  readonly full: FullBroker;
+  /** The NATS user that the broker is logged in as on all its connections, if any. */
+  readonly natsUser: () => string | undefined;
+  /** How long sessions may take to leave when the broker drains, in milliseconds. */
+  readonly drainMs: number;
+}
+
+/** The state of a broker, as shown by `/capacity`, the gauges and the gRPC services. */
+export class BrokerStatus {
+  private readonly options: StatusOptions;
+  private readonly shardRates = new Map<number, Rate>();
+  private readonly traffic = new WeakMap<Owner, MailboxTraffic>();
+
+  constructor(options: StatusOptions) {
+    this.options = options;
+  }
+
+  get version(): string {
+    return this.options.version;
+  }
+
+  get activeAgents(): number {
+    return this.options.broker.sessions.agents;
+  }
+
+  /** Counts what the mailboxes hold now. */
+  tasks(): Promise<Census> {
+    return census(this.options.broker.owners, this.options.clock);
+  }
+
+  /** The longest time that a worker has held a task, in seconds, for each task type. */
+  oldestHeld(): Promise<ReadonlyMap<string, number>> {
+    const { broker, clock } = this.options;
+    return oldestHeld(broker.owners, clock, (type) => broker.metrics.taskTypes.label(type));
+  }
+
+  /** The number of tasks and results that arrive in that shard per second. */
+  shardRate(shard: number): number {
+    const { broker, clock } = this.options;
+    let rate = this.shardRates.get(shard);
+    if (!rate) {
+      rate = new Rate(clock, () => broker.shards.owner(shard)?.arrivals ?? 0);
+      this.shardRates.set(shard, rate);
+    }
+    return rate.perSecond();
+  }
+
+  /** The document at `/capacity`, with the count of {@link tasks}. */
+  capacity(tasks: Census): Capacity {
+    const { broker, clock, connections, version, full } = this.options;
+    const natsUser = this.options.natsUser();
+    const rates = broker.metrics.rates();
+    const figures = this.figures();
+    return {
+      broker: broker.id,
+      version,
+      time: Math.floor(clock.now()),
+      ...figures,
+      ...rates,
+      activeTasks: tasks.active,
+      memoryHighWater: full.memoryBytes,
+      openConnections: connections(),
+      backlog: tasks.backlog,
+      oldestTaskAgeSeconds: tasks.oldestSeconds,
+      draining: broker.phase === 'draining',
+      loadScore: this.score(figures),
+      ...(natsUser === undefined ? {} : { natsUser }),
+      shards: broker.owners.map((owner) => this.shardCapacity(owner)),
+    };
+  }
+
+  private shardCapacity(owner: Owner): Capacity['shards'][number] {
+    const { shard, state } = owner;
+    const figures = {
+      shard,
+      queued: state.tasks.count,
+      outbox: state.outbox.size,
+      bytes: state.bytes,
+      tasksPerSecond: this.shardRate(shard),
+    };
+    const busiest = this.sampleTraffic(owner).busiest();
+    if (busiest === undefined) return figures;
+    const [name, namespace] = [bareName(busiest), namespaceOf(busiest)];
+    return { ...figures, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };
+  }
+
+  private sampleTraffic(owner: Owner): MailboxTraffic {
+    const traffic = this.traffic.get(owner) ?? new MailboxTraffic();
+    this.traffic.set(owner, traffic);
+    traffic.sample(owner, this.options.clock.elapsed());
+    return traffic;
+  }
+
+  /** The load of this broker, for the other brokers. */
+  load(): Pick<Vitals, 'loadScore' | 'agents' | 'sessions' | 'tasksPerSecond' | 'draining'> {
+    // The load is read for every heartbeat, which gives many samples between two capacity reports.
+    for (const owner of this.options.broker.owners) this.sampleTraffic(owner);
+    const figures = this.figures();
+    return {
+      ...(this.options.broker.phase === 'draining' ? { draining: true } : {}),
+      loadScore: this.score(figures),
+      agents: figures.activeAgents,
+      sessions: this.options.broker.sessions.size,
+      tasksPerSecond: figures.tasksPerSecond,
+    };
+  }
+
+  private figures(): LoadFigures {
+    const { broker, process } = this.options;
+    return {
+      activeAgents: this.activeAgents,
+      tasksPerSecond: broker.metrics.rates().tasksPerSecond,
+      cpu: process.cpu(),
+      memory: broker.memory.needed,
+      eventLoopUtilization: Math.min(1, process.eventLoopUtilization()),
+    };
+  }
+
+  private score(figures: LoadFigures): number {
+    const { agents, tasksPerSecond, memoryBytes } = this.options.full;
+    return loadScore(figures, { activeAgents: agents, tasksPerSecond, cpu: 1, memory: memoryBytes });
+  }
+
+  /** The description of this broker for `DescribeCluster`. */
+  view(level: number): BrokerFacts {
+    const { broker, version } = this.options;
+    const { cluster } = broker;
+    return {
+      id: broker.id,
+      address: cluster.members().find(({ id }) => id === cluster.self)?.address ?? '',
+      version,
+      level,
+      shards: broker.owners.length,
+      sessions: broker.sessions.size,
+      agents: this.activeAgents,
+      tasksPerSecond: broker.metrics.rates().tasksPerSecond,
+      load: this.score(this.figures()),
+      draining: broker.phase === 'draining',
+      cutOff: broker.cutOff,
+      stalledShards: broker.stalledShards,
+      startedAtMs: milliseconds(broker.startedAt),
+    };
+  }
+
+  /** The checks behind `/healthz` and `/readyz`. */
+  health(): Health {
+    const { broker, clock, version } = this.options;
+    const now = clock.now();
+    const check = { checkedAt: now, durationMs: 0 };
+    return {
+      version,
+      uptimeMs: now - broker.startedAt,
+      checks: [
+        {
+          ...check,
+          name: 'broker',
+          concerns: 'life',
+          healthy: broker.phase !== 'stopped',
+          message: broker.phase,
+        },
+        {
+          ...check,
+          name: 'accepting',
+          concerns: 'readiness',
+          healthy: broker.phase === 'ready',
+          // A broker without NATS stays ready, so that it keeps its sessions. They would be no better off elsewhere,
+          // and continue as soon as NATS is back.
+          message: [broker.phase, this.trouble()].filter(Boolean).join(', but '),
+        },
+      ],
+    };
+  }
+
+  /** The reason why the broker can't accept tasks although it is ready, or '' if there is none. */
+  private trouble(): string {
+    const { cutOff, stalledShards } = this.options.broker;
+    if (cutOff) return 'NATS is not reached: no task is accepted';
+    return stalledShards > 0
+      ? `NATS does not answer for ${stalledShards} of its shards: no task is accepted there`
+      : '';
+  }
+
+  /** The operations behind `/drain`. */
+  readonly drain = {
+    status: (): DrainStatus => {
+      const { broker } = this.options;
+      const left = {
+        shards: broker.shardsToHandOver,
+        sessions: broker.sessions.movable,
+        activeTasks: broker.leases(),
+      };
+      if (broker.phase !== 'draining') return { state: 'serving', ...left };
+      const done = left.shards + left.sessions + left.activeTasks === 0;
+      return { state: done ? 'drained' : 'draining', ...left };
+    },
+    start: (): void => {
+      const { broker, drainMs } = this.options;
+      // Sessions that are finishing their tasks would get all the time again.
+      if (broker.phase !== 'draining') broker.evacuate('this broker is draining', drainMs);
+    },
+    cancel: (): void => this.options.broker.undrain(),
+  };
+}

@@ -1,0 +1,145 @@
+import type { Broker } from '../../broker/broker.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { HubError } from '../../std/errors.ts';
+import { limitReached } from '../../std/errors.ts';
+import type { Admission } from '../../auth/access-control.ts';
+
+/** Limits for each principal at one broker. 0 means that only the limits for all clients together apply. */
+export interface PrincipalLimits {
+  readonly sessionsPerPrincipal: number;
+  readonly agentsPerPrincipal: number;
+  readonly queuedBytesPerPrincipal: number;
+}
+
+/** An authenticated principal and its namespace. The same name in another namespace is a different principal. */
+type Somebody = Pick<Admission, 'principal' | 'names'>;
+
+/** The dependencies of {@link Principals}. */
+export interface PrincipalsOptions {
+  readonly broker: Pick<Broker, 'sessions' | 'metrics'>;
+  readonly clock: Clock;
+  readonly limits: PrincipalLimits;
+}
+
+/** Bytes of a principal's tasks that are on their way to the log. */
+export interface Held {
+  /** Set if the principal already has too many. The new bytes are then refused, and not counted. */
+  readonly refusal?: (() => HubError) | undefined;
+  /** Must be called when the log has stored the bytes, or they were refused. */
+  release(): void;
+}
+
+interface Amount {
+  sessions: number;
+  agents: number;
+}
+
+/** How often sessions and agents are counted again, in milliseconds. */
+const COUNT_MS = 500;
+/** The same, while a principal seems to have reached a limit. */
+const AGAIN_MS = 20;
+const RETRY_MS = 1000;
+const NOTHING: Held = { release() {} };
+
+/**
+ * Tracks what each principal has at this broker, so that none can use up what is there for all. Administrators have no
+ * limits.
+ */
+export class Principals {
+  private readonly options: PrincipalsOptions;
+  /** The last count, updated with what has been added since. */
+  private present = new Map<string, Amount>();
+  private countedAt = -Infinity;
+  /** The number of bytes by principal that are on their way to the log. */
+  private readonly waiting = new Map<string, number>();
+
+  constructor(options: PrincipalsOptions) {
+    this.options = options;
+  }
+
+  /**
+   * Counts one more session of a principal.
+   *
+   * @throws HubError `exhausted` if that is too many.
+   */
+  enter(somebody: Somebody): void {
+    this.admit(somebody, 'sessions', 'sessionsPerPrincipal', this.options.limits.sessionsPerPrincipal);
+  }
+
+  /**
+   * Counts one more agent of a principal.
+   *
+   * @throws HubError `exhausted` if that is too many.
+   */
+  host(somebody: Somebody): void {
+    this.admit(somebody, 'agents', 'agentsPerPrincipal', this.options.limits.agentsPerPrincipal);
+  }
+
+  /** Counts that many bytes of a principal's tasks until they are released. */
+  hold(somebody: Somebody, bytes: number): Held {
+    const { name, role } = somebody.principal;
+    const most = this.options.limits.queuedBytesPerPrincipal;
+    if (most === 0 || role === 'admin') return NOTHING;
+    const key = keyOf(somebody.names.namespace, name);
+    const before = this.waiting.get(key) ?? 0;
+    // A single message may always be as large as messages may be.
+    if (before > 0 && before + bytes > most) {
+      const refusal = limitReached(
+        'limits.queuedBytesPerPrincipal',
+        `${name} has ${before} bytes of tasks on their way to the log already; wait for answers`,
+        RETRY_MS,
+      );
+      return { ...NOTHING, refusal: () => refusal };
+    }
+    this.waiting.set(key, before + bytes);
+    const release = (): void => {
+      const left = this.waiting.get(key)! - bytes;
+      if (left > 0) this.waiting.set(key, left);
+      else this.waiting.delete(key);
+    };
+    return { release };
+  }
+
+  private admit(
+    { principal: { name, role }, names }: Somebody,
+    what: keyof Amount,
+    limited: keyof PrincipalLimits,
+    most: number,
+  ): void {
+    if (most === 0 || role === 'admin') return;
+    const key = keyOf(names.namespace, name);
+    const now = this.options.clock.now();
+    // The clock may have been set back.
+    const age = Math.abs(now - this.countedAt);
+    if (age >= COUNT_MS || (age >= AGAIN_MS && this.amountOf(key)[what] >= most)) this.count(now);
+    const amount = this.amountOf(key);
+    if (amount[what] >= most) throw this.met(limited, `${name} has ${most} ${what} at this broker already`);
+    amount[what]++;
+  }
+
+  private count(now: number): void {
+    this.present.clear();
+    this.countedAt = now;
+    for (const { namespace = '', principal = '', agents } of this.options.broker.sessions.values()) {
+      const amount = this.amountOf(keyOf(namespace, principal));
+      amount.sessions++;
+      amount.agents += agents;
+    }
+  }
+
+  private amountOf(key: string): Amount {
+    let amount = this.present.get(key);
+    if (!amount) this.present.set(key, (amount = { sessions: 0, agents: 0 }));
+    return amount;
+  }
+
+  private met(key: keyof PrincipalLimits, words: string): HubError {
+    this.options.broker.metrics.limits.of(`limits.${key}`).add();
+    return limitReached(`limits.${key}`, words, RETRY_MS);
+  }
+}
+
+/** The key is unambiguous because namespaces can't contain line feeds. */
+function keyOf(namespace: string, name: string): string {
+  return `${namespace}\n${name}`;
+}

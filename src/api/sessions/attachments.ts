@@ -1,0 +1,305 @@
+import type { Broker } from '../../broker/broker.ts';
+import type { ConsumerSpec } from '../../broker/owner/consumer.ts';
+import type { Seat } from '../../broker/sessions/binding.ts';
+import { seatOf } from '../../broker/sessions/binding.ts';
+import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import { bareName, checkQualified, isBroadcast } from '../../core/namespace.ts';
+import { checkAgentId, MAX_NAME_BYTES, replyMailbox } from '../../core/mailbox-name.ts';
+import { HubError, limitReached } from '../../std/errors.ts';
+import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
+
+/** Shared by all attachments without filters, which are nearly all of them. */
+const NOTHING: ReadonlySet<string> = new Set();
+const NOBODY: readonly Seat[] = [];
+/** The most types that an attachment can be for. The list must fit into a message to another broker. */
+const MAX_TYPES = 10_000;
+
+/** Limits for the attachments of one session. */
+export interface AttachmentLimits {
+  readonly maxAttachments: number;
+  readonly maxAgents: number;
+  readonly maxWindow: number;
+}
+
+/**
+ * Seat numbers from here on are assigned by the session, not by the client: an attachment to a split mailbox has
+ * several seats.
+ */
+export const OWN_NUMBERS = 2 ** 31;
+
+/** How many numbers of former seats are remembered, because deliveries on their way may still refer to them. */
+const GONE = 1000;
+
+/** An attachment of the client. It has one seat, or one for each part of a split mailbox. */
+interface Attachment {
+  readonly number: number;
+  readonly mailbox: string;
+  readonly spec: ConsumerSpec;
+  window: number;
+  seats: Seat[];
+  /** Seats that no owner serves yet. */
+  waiting: readonly Seat[];
+  attached: (() => void) | undefined;
+}
+
+/** The attachments of a session, by the numbers that its client chose. */
+export class Attachments {
+  private readonly broker: Broker;
+  private readonly session: EdgeSession;
+  private readonly limits: AttachmentLimits;
+  private readonly hosting: () => void;
+  private readonly attachments = new Map<number, Attachment>();
+  /** Seats by the numbers that owners know. */
+  private readonly seats = new Map<number, Seat>();
+  /** The client's number of the attachment, for each seat number that the session assigned. */
+  private readonly owned = new Map<number, number>();
+  private issued = OWN_NUMBERS;
+  /** The number of attachments for each agent that the session hosts. */
+  private readonly hosted = new Map<string, number>();
+
+  /** The number of attachments for each `reply:` mailbox. */
+  private readonly replies = new Map<string, number>();
+
+  /** `hosting` is called before the session hosts another agent, and throws HubError if it may not. */
+  constructor(broker: Broker, session: EdgeSession, limits: AttachmentLimits, hosting: () => void) {
+    this.broker = broker;
+    this.session = session;
+    this.limits = limits;
+    this.hosting = hosting;
+  }
+
+  /** The number of agents that the session hosts. */
+  get agents(): number {
+    return this.hosted.size;
+  }
+
+  /** The seat with that number, whether the client or the session assigned it. */
+  get(number: number): Seat | undefined {
+    return this.seats.get(number);
+  }
+
+  /** The client's number for the attachment that the seat belongs to. */
+  numberOf(seat: number): number {
+    return this.owned.get(seat) ?? seat;
+  }
+
+  /** Whether the session receives the results of that agent. */
+  reads(agent: string): boolean {
+    return this.replies.size > 0 && this.replies.has(replyMailbox(agent));
+  }
+
+  /** A copy of the list of attachments, so that the caller may remove some while iterating. */
+  all(): readonly Pick<Attachment, 'number' | 'mailbox' | 'spec'>[] {
+    return [...this.attachments.values()];
+  }
+
+  values(): IterableIterator<Seat> {
+    return this.seats.values();
+  }
+
+  /** Whether that is attached under its number; the window may be another. */
+  has({ attachment, mailbox, listener, agent, types }: Attach): boolean {
+    const known = this.attachments.get(attachment);
+    return (
+      known?.mailbox === mailbox &&
+      known.spec.listener === listener &&
+      known.spec.agent === (agent || mailbox) &&
+      new Set(types).symmetricDifference(known.spec.types).size === 0
+    );
+  }
+
+  /**
+   * Adds an attachment. If it already exists, it stays and gets the new window, which may have been changed on a
+   * connection that broke. `attached` is called once an owner serves it.
+   *
+   * @throws HubError `invalid` or `conflict`, naming the field, or `exhausted`, naming the limit.
+   */
+  add(attach: Attach, now: number, attached: () => void): void {
+    const { attachment, mailbox } = attach;
+    if (attachment === 0 || attachment >= OWN_NUMBERS)
+      throw new HubError('invalid', 'attachment must be from 1 to 2147483647', { field: 'attachment' });
+    const known = this.attachments.get(attachment);
+    if (known && this.has(attach)) {
+      this.resize(attachment, attach.window);
+      if (known.waiting.length === 0) return attached();
+      // Answer once, when it is served, no matter how often the client has asked.
+      known.attached = attached;
+      return;
+    }
+    if (known) {
+      throw new HubError(
+        'conflict',
+        `attachment ${attachment} is in use for ${known.mailbox}, and only its window can change; take another number`,
+        { field: 'attachment' },
+      );
+    }
+    const { maxAttachments, maxWindow } = this.limits;
+    if (this.attachments.size >= maxAttachments) {
+      this.broker.metrics.limits.of('limits.attachmentsPerSession').add();
+      throw limitReached(
+        'limits.attachmentsPerSession',
+        `a session has at most ${maxAttachments} attachments; open another session`,
+      );
+    }
+    checkQualified(mailbox, 'mailbox');
+    if (isBroadcast(mailbox) || mailbox.startsWith('dead:') || mailbox.includes('#')) {
+      throw new HubError('invalid', `mailbox must be an agent, type:… or reply:…, not ${mailbox}`, {
+        field: 'mailbox',
+      });
+    }
+    checkFilter(attach.types);
+    if (attach.agent !== '') checkAgentId(bareName(attach.agent), 'agent');
+    const agent = attach.agent === '' ? mailbox : attach.agent;
+    this.host(agent);
+    const spec: ConsumerSpec = {
+      sink: this.session,
+      number: attachment,
+      listener: attach.listener,
+      types: attach.types.length === 0 ? NOTHING : new Set(attach.types),
+      taskIds: NOTHING,
+      agent,
+      window: attach.window,
+      maxWindow,
+      attachedAt: now,
+    };
+    const { window } = attach;
+    const made = { number: attachment, mailbox, spec, window, seats: [], waiting: NOBODY, attached };
+    this.attachments.set(attachment, made);
+    if (takesResults(made)) count(this.replies, mailbox, 1);
+    this.sit(made);
+  }
+
+  /**
+   * Records that an owner serves the seat. When all seats of its attachment are served, the attachment's `attached` is
+   * called.
+   */
+  served(seat: Seat): void {
+    const attachment = this.attachments.get(this.numberOf(seat.spec.number));
+    if (!attachment || attachment.waiting.length === 0) return;
+    const waiting = attachment.waiting.filter((other) => other !== seat);
+    attachment.waiting = waiting.length === 0 ? NOBODY : waiting;
+    if (waiting.length > 0) return;
+    const { attached } = attachment;
+    attachment.attached = undefined;
+    attached?.();
+  }
+
+  /** Mailboxes may have moved or been split differently. Moves the seats to where they live now. */
+  reseat(): void {
+    for (const attachment of this.attachments.values()) this.sit(attachment);
+  }
+
+  /** Changes the window of an attachment, and delivers what it may get now. */
+  resize(number: number, window: number): void {
+    const attachment = this.attachments.get(number);
+    if (!attachment) return;
+    attachment.window = window;
+    for (const seat of attachment.seats) {
+      seat.window = share(window, attachment.seats.length);
+      this.broker.seating.resize(seat, this.session.session);
+    }
+  }
+
+  remove(number: number): void {
+    const known = this.attachments.get(number);
+    if (!known) return;
+    this.attachments.delete(number);
+    for (const seat of known.seats) this.leave(seat);
+    if (takesResults(known)) count(this.replies, known.mailbox, -1);
+    count(this.hosted, known.spec.agent, -1);
+  }
+
+  /** Removes all attachments. */
+  clear(): void {
+    for (const seat of this.seats.values()) this.broker.seating.detach(seat, this.session.session);
+    this.attachments.clear();
+    this.seats.clear();
+    this.owned.clear();
+    this.hosted.clear();
+    this.replies.clear();
+  }
+
+  /**
+   * Creates the seats that the attachment needs now, and removes the others. Seats that are still in the right place
+   * stay.
+   */
+  private sit(attachment: Attachment): void {
+    const { broker } = this;
+    const { mailbox, seats: former, spec } = attachment;
+    const lanes = broker.atlas.lanes(mailbox);
+    const fits = (seat: Seat): boolean =>
+      lanes.length === former.length &&
+      lanes.includes(seat.mailbox) &&
+      seat.shard === broker.shardOf(seat.mailbox);
+    const staying = former.filter(fits);
+    if (former.length > 0 && staying.length === lanes.length) return;
+    for (const seat of former) if (!staying.includes(seat)) this.leave(seat);
+    attachment.seats = staying;
+    const coming = lanes.filter((lane) => !staying.some((seat) => seat.mailbox === lane));
+    const fresh = coming.map((lane) => {
+      const number = this.seats.has(spec.number) ? this.issue(spec.number) : spec.number;
+      const window = share(attachment.window, lanes.length);
+      const maxWindow = share(spec.maxWindow, lanes.length);
+      // Nearly all attachments have a single seat and can share the spec.
+      const isSame = number === spec.number && window === spec.window && maxWindow === spec.maxWindow;
+      const seat = seatOf(lane, broker.shardOf(lane), isSame ? spec : { ...spec, number, window, maxWindow });
+      this.seats.set(number, seat);
+      return seat;
+    });
+    // Spreading into a new array reserves room for 17 elements, and nearly all attachments have a single seat.
+    attachment.seats = staying.length === 0 ? fresh : [...staying, ...fresh];
+    attachment.waiting = attachment.waiting.filter((seat) => staying.includes(seat)).concat(fresh);
+    for (const seat of fresh) broker.seating.attach(seat, this.session);
+  }
+
+  private leave(seat: Seat): void {
+    const { number } = seat.spec;
+    this.seats.delete(number);
+    this.broker.seating.detach(seat, this.session.session);
+  }
+
+  private issue(attachment: number): number {
+    const number = this.issued++;
+    this.owned.set(number, attachment);
+    for (const former of this.owned.keys()) {
+      if (this.owned.size <= this.seats.size + GONE) break;
+      if (!this.seats.has(former)) this.owned.delete(former);
+    }
+    return number;
+  }
+
+  private host(agent: string): void {
+    const isNew = !this.hosted.has(agent);
+    if (isNew && this.hosted.size >= this.limits.maxAgents) {
+      this.broker.metrics.limits.of('limits.agentsPerSession').add();
+      throw limitReached(
+        'limits.agentsPerSession',
+        `a session hosts at most ${this.limits.maxAgents} agents; open another session`,
+      );
+    }
+    if (isNew) this.hosting();
+    count(this.hosted, agent, 1);
+  }
+}
+
+function checkFilter(types: readonly string[]): void {
+  if (types.length <= MAX_TYPES && types.every((type) => Buffer.byteLength(type) <= MAX_NAME_BYTES)) return;
+  const message = `types must be at most ${MAX_TYPES} names of at most ${MAX_NAME_BYTES} bytes`;
+  throw new HubError('invalid', message, { field: 'types' });
+}
+
+function takesResults({ mailbox, spec }: Pick<Attachment, 'mailbox' | 'spec'>): boolean {
+  return mailbox.startsWith('reply:') && !spec.listener;
+}
+
+/** Adds `by` to the count for that name. Names with a count of 0 are removed. */
+function count(numbers: Map<string, number>, name: string, by: number): void {
+  const now = (numbers.get(name) ?? 0) + by;
+  if (now > 0) numbers.set(name, now);
+  else numbers.delete(name);
+}
+
+/** The window of one of several seats that share it. 0 (adaptive) stays 0. */
+function share(window: number, seats: number): number {
+  return Math.ceil(window / seats);
+}

@@ -1,0 +1,105 @@
+import type { Broker } from '../../broker/broker.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
+import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import { settle } from '../../broker/owner/settlement.ts';
+import type { Ticket } from '../../broker/ingress/batch-ack.ts';
+import type { Clock } from '../../std/clock.ts';
+import { limitReached, toHubError } from '../../std/errors.ts';
+import type { Ranges } from '../../wire/native/client-frame.ts';
+import { SettlementScan } from '../../wire/native/client-frame.ts';
+import { answerBytes } from '../../wire/native/result.ts';
+import type { SessionLeases } from './leases.ts';
+
+/**
+ * How much larger than its result a settlement may be, in bytes. It may have to go to another broker, and no link could
+ * carry a settlement of any size.
+ */
+const ROOM_BYTES = 64 * 1024;
+
+/** The dependencies of {@link SessionSettlements}. */
+export interface SessionSettlementsOptions {
+  readonly session: EdgeSession;
+  readonly leases: SessionLeases;
+  readonly broker: Broker;
+  readonly clock: Clock;
+  /** The maximum size of a result, in bytes. */
+  readonly taskBytes: number;
+}
+
+/** Settles the leases of a session at their owners, on whichever broker those are. */
+export class SessionSettlements {
+  /** Shared by all sessions, because each needs it only while it settles a lease. */
+  private static readonly scan = new SettlementScan();
+  private readonly options: SessionSettlementsOptions;
+
+  constructor(options: SessionSettlementsOptions) {
+    this.options = options;
+  }
+
+  /** Handles the serialized settlements in `bytes`. The ticket receives the outcome of each. */
+  take(bytes: Uint8Array, settlements: Ranges, ticket: Ticket): void {
+    const now = this.options.clock.now();
+    /** For each owner on this broker: index, start and end of every settlement that it accepted. */
+    const taken = new Map<Owner, number[]>();
+    // Those in a row mostly have the same owner.
+    let last: Owner | undefined;
+    let parts: number[] = [];
+    for (let index = 0; index < settlements.count; index++) {
+      try {
+        const start = settlements.start(index);
+        const end = settlements.end(index);
+        const owner = this.settle(bytes, start, end, now);
+        if (!owner) this.relay(this.options.leases.lease.shard, bytes, start, end, index, ticket);
+        else {
+          if (owner !== last) {
+            last = owner;
+            parts = taken.get(owner) ?? [];
+            taken.set(owner, parts);
+          }
+          parts.push(index, start, end);
+        }
+      } catch (error) {
+        ticket.refuse(index, toHubError(error));
+      }
+    }
+    for (const [owner, parts] of taken) {
+      owner.settled(
+        () => ticket.done(parts.length / 3),
+        () => {
+          for (let at = 0; at < parts.length; at += 3)
+            this.relay(owner.shard, bytes, parts[at + 1]!, parts[at + 2]!, parts[at]!, ticket);
+        },
+      );
+    }
+  }
+
+  /**
+   * Settles a lease whose owner is on this broker, and returns the owner. Returns `undefined` if it is on another
+   * broker.
+   */
+  private settle(bytes: Uint8Array, start: number, end: number, now: number): Owner | undefined {
+    const { scan } = SessionSettlements;
+    const { leases, session, taskBytes } = this.options;
+    scan.read(bytes, start, end);
+    const owner = leases.openIn(bytes, scan.leaseStart, scan.leaseEnd);
+    if (answerBytes(scan) > taskBytes || end - start > taskBytes + ROOM_BYTES)
+      throw limitReached('limits.taskBytes', `the result has more than ${taskBytes} bytes`);
+    if (owner) settle(owner, session.session, leases.lease, scan, bytes, now);
+    return owner;
+  }
+
+  private relay(
+    shard: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    index: number,
+    ticket: Ticket,
+  ): void {
+    const { broker, session } = this.options;
+    broker.seating.settleElsewhere(session, shard, bytes, start, end, (error) => {
+      if (error) ticket.refuse(index, error);
+      else ticket.done(1);
+    });
+  }
+}

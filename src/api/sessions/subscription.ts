@@ -1,0 +1,303 @@
+import type { Broker } from '../../broker/broker.ts';
+import type { ConsumerSpec } from '../../broker/owner/consumer.ts';
+import type { Seat } from '../../broker/sessions/binding.ts';
+import { seatOf } from '../../broker/sessions/binding.ts';
+import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import type { Delivery } from '../../wire/native/delivery.ts';
+import { CreditWindow } from '../../core/credit.ts';
+import type { ServerCall } from '../../grpc/call.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import { statusOf } from '../../obs/internal-errors.ts';
+import type { Act } from '../../auth/policy/permissions.ts';
+import type { Admission } from '../../auth/access-control.ts';
+import type { Tenant } from '../quotas/namespace-quotas.ts';
+
+/**
+ * A stream that accepts no data for this long, in milliseconds, is closed. It is long because many agents work in the
+ * loop in which they read, and don't subscribe again once their stream has ended. Dead connections are detected
+ * separately.
+ */
+const STALL_MS = 300_000;
+const STALLED = new HubError(
+  'exhausted',
+  `the stream took nothing for ${STALL_MS / 1000} s; subscribe again and read faster`,
+);
+/** The allowed backlog follows the client's speed, averaged over about this time, in milliseconds. */
+const SMOOTHING_MS = 100;
+/** How many messages may wait that are lost if the stream has no room for them. */
+const FLEETING = 1000;
+/** How many bytes may wait for a stream. A single message may be larger. */
+const WAITING_BYTES = 1024 * 1024;
+
+/** Translates the message delivered in `bytes[start, end)` into the one that the stream gets. */
+export type Translate = (bytes: Uint8Array, start: number, end: number, acceptedMs: number) => Buffer;
+
+/** Which messages of a mailbox a stream wants, and for which agent. */
+export type Wanted = Pick<ConsumerSpec, 'agent' | 'types' | 'taskIds'>;
+
+/** The caller that subscribed, and the right that it needs for as long as the stream is open. */
+export interface Leave {
+  readonly admission: Admission;
+  readonly needs: Act & { readonly field: string };
+}
+
+/** The dependencies of a {@link Subscriber}. */
+export interface SubscriberOptions {
+  /** 16 hexadecimal digits. */
+  readonly id: string;
+  /** The kind of stream, for people. */
+  readonly client: string;
+  readonly tenant: Pick<Tenant, 'names' | 'delivered'>;
+  readonly broker: Broker;
+  readonly call: ServerCall<Buffer, Buffer>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Whether it counts as an active agent. */
+  readonly works: boolean;
+  readonly leave: Leave;
+  /** Called when the stream has ended, whoever ended it. */
+  readonly ended: () => void;
+}
+
+/**
+ * A server-streaming call of a protocol without acknowledgements, as a sink for copies. Whatever was written to it
+ * counts as delivered.
+ *
+ * All messages of one turn of the event loop are written together, and only one write is in progress at a time. How
+ * much may wait follows the speed of the client, because all of it is lost if the connection breaks.
+ */
+export class Subscriber implements EdgeSession {
+  readonly session: string;
+  readonly incarnation = 0;
+  readonly stays = true;
+  readonly startedAt: number;
+  readonly client: string;
+  readonly peer: string;
+  readonly agents: number;
+  readonly principal: string;
+  private readonly options: SubscriberOptions;
+  private readonly credit = new CreditWindow({ acknowledged: false, smoothingMs: SMOOTHING_MS });
+  private taking: Seat[] = [];
+  private subscription: { readonly mailbox: string; readonly spec: ConsumerSpec } | undefined;
+  private translate: Translate | undefined;
+  private waiting: Buffer[] = [];
+  private waitingBytes = 0;
+  private scheduled = false;
+  /** The number of messages in the current write, and when it began. */
+  private writing = 0;
+  private writingSince = 0;
+  /** Ends the stream, unless the current write is complete by then. */
+  private stall: Timer | undefined;
+  private starving = false;
+  private open = true;
+
+  constructor(options: SubscriberOptions) {
+    const { call } = options;
+    this.options = options;
+    this.startedAt = options.clock.now();
+    this.session = options.id;
+    this.client = options.client;
+    this.agents = options.works ? 1 : 0;
+    this.principal = options.leave.admission.principal.name;
+    this.peer = call.getPeer();
+    call.on('close', () => this.gone());
+  }
+
+  get connected(): boolean {
+    return this.open;
+  }
+
+  get isOpen(): boolean {
+    return this.open;
+  }
+
+  /** Subscribes to copies of what is in that mailbox and of everything that arrives later. */
+  attach(mailbox: string, wanted: Wanted, translate: Translate): void {
+    const { clock } = this.options;
+    this.translate = translate;
+    const spec = {
+      ...wanted,
+      attachedAt: clock.now(),
+      sink: this,
+      number: 1,
+      listener: true,
+      window: 1,
+      maxWindow: 1,
+    };
+    this.subscription = { mailbox, spec };
+    this.reseat();
+  }
+
+  reseat(): void {
+    const { broker } = this.options;
+    if (!this.subscription) return;
+    const { mailbox, spec } = this.subscription;
+    const lanes = broker.atlas.lanes(mailbox);
+    const former = this.taking;
+    const same = lanes.every(
+      (lane, at) => former[at]?.mailbox === lane && former[at].shard === broker.shardOf(lane),
+    );
+    if (same && former.length === lanes.length) return;
+    for (const seat of former) broker.seating.detach(seat, this.session);
+    this.taking = lanes.map((lane, at) => seatOf(lane, broker.shardOf(lane), { ...spec, number: at + 1 }));
+    for (const seat of this.taking) broker.seating.attach(seat, this);
+  }
+
+  get namespace(): string {
+    return this.options.tenant.names.namespace;
+  }
+
+  seats(): Iterable<Seat> {
+    return this.taking;
+  }
+
+  traffic(): readonly number[] {
+    return [];
+  }
+
+  seat(attachment: number): Seat | undefined {
+    return this.taking[attachment - 1];
+  }
+
+  /** Writes a message as soon as the previous write is complete. */
+  send(message: Buffer): void {
+    if (!this.open) return;
+    this.waiting.push(message);
+    this.waitingBytes += message.length;
+    this.schedule();
+  }
+
+  /**
+   * Like {@link send}, for a message that nobody stores. Returns false if there is no room, in which case the message
+   * is lost.
+   */
+  offer(message: Buffer): boolean {
+    const fits = this.hasRoom(FLEETING);
+    if (fits) this.send(message);
+    return fits;
+  }
+
+  ready(): boolean {
+    const ready = this.hasRoom(this.credit.window);
+    if (!ready) this.starving = true;
+    return ready;
+  }
+
+  deliver({ bytes, start, end, acceptedMs, isResult }: Delivery): void {
+    const { logger, broker, tenant } = this.options;
+    try {
+      const { names } = tenant;
+      if (!this.translate) return;
+      if (names.isDefault) this.send(this.translate(bytes, start, end, acceptedMs));
+      else {
+        tenant.delivered();
+        const body = Buffer.from(names.leaveBody(bytes, start, end, isResult));
+        this.send(this.translate(body, 0, body.length, acceptedMs));
+      }
+    } catch (error) {
+      // A message that can't be translated must not crash the broker, now and after every restart.
+      logger.error({ session: this.session, error }, 'a message was left out: it can not be translated');
+    }
+    // Owners on other brokers can't ask before each delivery.
+    if (!this.ready()) broker.relay.pause(this.session, true);
+  }
+
+  /** The protocol does not confirm subscriptions. */
+  attached(): void {}
+  /** Copies have no leases. */
+  leaseKept(): void {}
+
+  leaseEnded(): void {}
+  abort(): void {}
+  /** A stream can't be resumed. */
+  replaced(): void {}
+  /** Progress has its own kind of stream. */
+  tell(): void {}
+  /** The protocol can't ask clients to reconnect. */
+  goAway(): void {}
+
+  rejudge(): void {
+    const { admission, needs } = this.options.leave;
+    if (!admission.stands()) {
+      return this.end(
+        new HubError('unauthenticated', 'the token was withdrawn; subscribe again with a new one'),
+      );
+    }
+    const refusal = admission.judged().refusal(needs, needs.field);
+    if (refusal) this.end(refusal);
+  }
+
+  checkAlive(now: number): void {
+    if (now >= this.options.leave.admission.principal.expiresAt) {
+      return this.end(
+        new HubError('unauthenticated', 'the token has expired; subscribe again with a new one'),
+      );
+    }
+    if (this.writing > 0) this.stall ??= this.options.clock.after(STALL_MS, () => this.end(STALLED));
+  }
+
+  close(): void {
+    this.end(new HubError('unavailable', 'the broker has stopped; subscribe again', { retryAfterMs: 1000 }));
+  }
+
+  /** Ends the stream with that status. Data that is already being written still arrives. */
+  end(error: HubError): void {
+    if (this.open) this.options.call.fail(statusOf(this.options.tenant.names.error(error)));
+  }
+
+  private hasRoom(messages: number): boolean {
+    return this.open && this.waiting.length + this.writing < messages && this.waitingBytes < WAITING_BYTES;
+  }
+
+  private schedule(): void {
+    if (this.scheduled || this.writing > 0) return;
+    this.scheduled = true;
+    this.options.clock.soon(() => {
+      this.scheduled = false;
+      this.write();
+    });
+  }
+
+  private write(): void {
+    const { call, clock } = this.options;
+    if (!this.open || this.waiting.length === 0) return;
+    const messages = this.waiting.splice(0);
+    const since = clock.now();
+    this.waitingBytes = 0;
+    this.writing = messages.length;
+    this.writingSince = since;
+    const last = messages.length - 1;
+    for (const [index, message] of messages.entries())
+      call.write(message, index === last ? () => this.written() : undefined);
+  }
+
+  /** The current write is complete. */
+  private written(): void {
+    const now = this.options.clock.now();
+    const took = now - this.writingSince;
+    if (took > 0) this.credit.observe(this.writing, now);
+    this.writing = 0;
+    this.moving();
+    if (this.waiting.length > 0) this.schedule();
+    if (!this.starving) return;
+    this.starving = false;
+    const { broker } = this.options;
+    broker.relay.pause(this.session, false);
+    if (this.open) for (const seat of this.taking) broker.seating.resume(seat);
+  }
+
+  private gone(): void {
+    if (!this.open) return;
+    this.open = false;
+    this.waiting = [];
+    this.moving();
+    this.options.ended();
+  }
+
+  private moving(): void {
+    this.stall?.cancel();
+    this.stall = undefined;
+  }
+}

@@ -1,0 +1,21 @@
+import type { Durability as Level, Log } from '../../log/log.ts';
+import { DURABILITY } from '../../log/log.ts';
+import { HubError } from '../../std/errors.ts';
+import { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
+
+/** The value of `agenthub.v1.Durability` for the durability of a log. */
+export function durabilityOf(durability: Level): Durability {
+  return (DURABILITY.indexOf(durability) + 1) as Durability;
+}
+
+/** The reason why this log can't provide the durability that a publisher demands, or `undefined` if it can. */
+export function durabilityRefusal(
+  { durability, copies = 1 }: Pick<Log, 'durability' | 'copies'>,
+  demanded: number,
+): HubError | undefined {
+  // What a single machine has flushed survives a power failure, but is lost with that machine.
+  const alone = demanded === Durability.REPLICATED && copies < 3;
+  if (!alone && demanded <= durabilityOf(durability)) return undefined;
+  const words = `this broker keeps tasks "${durability}" at best${alone ? ', on one machine' : ''}`;
+  return new HubError('precondition', words, { field: 'durability' });
+}

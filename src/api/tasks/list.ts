@@ -1,0 +1,230 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import type { Broker } from '../../broker/broker.ts';
+import { factsOf } from '../../broker/owner/task-fields.ts';
+import type { Owner } from '../../broker/owner/owner.ts';
+import type { Done } from '../../std/done.ts';
+import type { Codec, Question, Scoped } from '../../broker/rpc/method.ts';
+import { message, scopedQuestionOf } from '../../broker/rpc/method.ts';
+import type { Served, ShardQuestion } from '../../broker/rpc/router.ts';
+import { scanTasks, stateOf, viewSlot } from '../../broker/tasks/views.ts';
+import { laneOf } from '../../core/placement/rules.ts';
+import { checkQualified, isIn } from '../../core/namespace.ts';
+import { BROADCAST, deadMailbox, livingMailbox } from '../../core/mailbox-name.ts';
+import { Kind } from '../../core/shard/task-table.ts';
+import type { Clock } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import type { ListTasksRequest, ListTasksResponse, TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  Broker as BrokerService,
+  ListTasksResponseSchema,
+  TaskState,
+  TaskStateSchema,
+  TaskViewSchema,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { SpanReader } from '../../wire/codec/bounded-reader.ts';
+import type { Admission } from '../../auth/access-control.ts';
+import { pageSize } from '../page.ts';
+import { concealed } from './lookup.ts';
+
+/** The size limit of a page with more than one task, in bytes, so that it fits into one message between brokers. */
+const PAGE_BYTES = 3 * 1024 * 1024;
+
+const UNFINISHED = [TaskState.QUEUED, TaskState.DELAYED, TaskState.RUNNING];
+
+/** The position of a task among all tasks of the cluster. */
+interface Place {
+  readonly shard: number;
+  readonly order: number;
+}
+
+/** The first tasks of some shards after a given position. */
+interface Part {
+  readonly rows: readonly (Place & { readonly view: TaskView })[];
+  /** The position after which there are more tasks, or `undefined` if there are no more. */
+  readonly until: Place | undefined;
+}
+
+/** Lists the tasks of the whole cluster, by shard and then in the order of their acceptance. */
+export class TaskList {
+  private readonly broker: Broker;
+  private readonly clock: Clock;
+  private readonly question: ShardQuestion<Scoped<ListTasksRequest>, Part>;
+
+  constructor(broker: Broker, clock: Clock) {
+    this.broker = broker;
+    this.clock = clock;
+    this.question = broker.router.aboutShards(QUESTION, true, (request, shards, done) =>
+      this.local(request, shards, done),
+    );
+  }
+
+  /**
+   * Returns one page. The caller needs the right to read the mailbox, or to be the requester that it filters by. Dead
+   * letters of a mailbox are left out if it may not read them, and did not ask for them.
+   */
+  list(request: ListTasksRequest, admission: Admission, done: Done<ListTasksResponse>): void {
+    const { broker, question } = this;
+    const { mailbox, requester, states } = request;
+    const { rights, names } = admission;
+    const size = pageSize(request.pageSize);
+    parseToken(request.pageToken);
+    for (const state of states) {
+      if (TaskStateSchema.value[state]) continue;
+      throw new HubError('invalid', `states has the unknown state ${state}`, { field: 'states' });
+    }
+    const merged: Done<Served<Part>> = (error, served) => {
+      if (error) done(error, undefined);
+      else {
+        const page = pageOf(served.answers, size);
+        page.missingPools = served.missingPools;
+        for (const view of page.tasks) concealed(view, rights);
+        done(undefined, page);
+      }
+    };
+    if (mailbox !== '') checkQualified(mailbox, 'mailbox');
+    const isAsker = requester !== '' && rights.may({ does: 'be', to: requester });
+    if (!isAsker) admission.require({ does: 'read', to: mailbox === '' ? BROADCAST : mailbox }, 'mailbox');
+    if (!isAsker && mailbox !== '') {
+      const readDead = { does: 'read', to: deadMailbox(livingMailbox(mailbox)) } as const;
+      if (states.includes(TaskState.DEAD)) admission.require(readDead, 'mailbox');
+      else if (states.length === 0 && !rights.may(readDead)) request.states = UNFINISHED;
+    }
+    // If a mailbox has moved or is split, its tasks may be in any shard.
+    const asked = { namespace: names.namespace, request };
+    if (mailbox === '' || !broker.atlas.isUntouched) return question.ofServed(asked, merged);
+    question.ofShard(broker.shardOf(mailbox), asked, (error, part) =>
+      error ? merged(error, undefined) : merged(undefined, { answers: [part], missingPools: [] }),
+    );
+  }
+
+  private local(
+    { namespace, request }: Scoped<ListTasksRequest>,
+    shards: readonly number[],
+    done: Done<Part>,
+  ): void {
+    const { broker, clock } = this;
+    const size = pageSize(request.pageSize);
+    const after = parseToken(request.pageToken);
+    const now = clock.now();
+    const states = new Set(request.states);
+    const owners = shards.filter((shard) => shard >= after.shard).map((shard) => broker.shards.owner(shard)!);
+    const found: (Place & { readonly owner: Owner; readonly slot: number; readonly tag: number })[] = [];
+    /** What comes after this is on a later page. */
+    let last: Place | undefined;
+    const shorten = (): void => {
+      found.sort(compare);
+      if (found.length <= size) return;
+      found.length = size + 1;
+      last = found.at(-1);
+    };
+    const wanted = (owner: Owner, slot: number): boolean => {
+      const { tasks, mailboxes, types } = owner.state;
+      if (tasks.kind[slot] === Kind.broadcast) return false;
+      const isKept = owner.state.isKept(slot);
+      if (isKept && states.size === 0) return false;
+      const place = { shard: owner.shard, order: tasks.order[slot]! };
+      if (compare(place, after) <= 0 || (last && compare(place, last) > 0)) return false;
+      const name = mailboxes.name(tasks.mailbox[slot]!);
+      if (request.mailbox === '' ? !isIn(namespace, name) : !belongsTo(name, request.mailbox)) return false;
+      if (request.type !== '' && types.text(tasks.type[slot]!) !== request.type) return false;
+      if (states.size > 0 && !states.has(stateOf(owner, slot, now))) return false;
+      return request.requester === '' || factsOf(owner.state, slot).requester === request.requester;
+    };
+    const visit = (owner: Owner, slot: number): boolean => {
+      // The page is full, and tasks of later shards come after it.
+      if (found.length > size && owner.shard > found.at(-1)!.shard) return false;
+      if (!wanted(owner, slot)) return true;
+      const { order, tag } = owner.state.tasks;
+      found.push({ shard: owner.shard, order: order[slot]!, owner, slot, tag: tag[slot]! });
+      if (found.length > 4 * (size + 1)) shorten();
+      return true;
+    };
+    scanTasks({ owners }, clock, visit, () => {
+      shorten();
+      const rows: (Place & { view: TaskView })[] = [];
+      let bytes = 0;
+      for (const { shard, order, owner, slot, tag } of found.slice(0, size)) {
+        if (owner.state.find(order, tag) !== slot) continue;
+        const view = create(TaskViewSchema, viewSlot(broker, owner, slot, now, request.includeTask));
+        bytes += toBinary(TaskViewSchema, view).length;
+        if (bytes > PAGE_BYTES && rows.length > 0) return done(undefined, { rows, until: rows.at(-1) });
+        rows.push({ shard, order, view });
+      }
+      done(undefined, { rows, until: found.length > size ? found[size - 1] : undefined });
+    });
+  }
+}
+
+/** Merges the parts into one page, and finds out where the next one begins. */
+function pageOf(parts: readonly Part[], size: number): ListTasksResponse {
+  // If a part has more tasks after its last one, they come before what the other parts list after that position.
+  const until = parts
+    .flatMap((part) => (part.until ? [part.until] : []))
+    .reduce<Place | undefined>((first, one) => (!first || compare(one, first) < 0 ? one : first), undefined);
+  const rows = parts
+    .flatMap((part) => part.rows)
+    .filter((row) => !until || compare(row, until) <= 0)
+    .sort(compare);
+  const page = rows.slice(0, size);
+  const next = rows.length > size ? page.at(-1) : until;
+  return create(ListTasksResponseSchema, {
+    tasks: page.map(({ view }) => view),
+    nextPageToken: next ? `${next.shard}.${next.order}` : '',
+  });
+}
+
+function compare(a: Place, b: Place): number {
+  return a.shard - b.shard || a.order - b.order;
+}
+
+function parseToken(token: string): Place {
+  if (token === '') return { shard: -1, order: 0 };
+  const match = /^(\d{1,5})\.(\d{1,16})$/.exec(token);
+  if (!match) throw new HubError('invalid', 'page_token is not one of this broker', { field: 'page_token' });
+  return { shard: Number(match[1]), order: Number(match[2]) };
+}
+
+const tasks = message(ListTasksResponseSchema);
+
+/** `u8 more | u16 shard | f64 order | u32 rows | f64 order … | ListTasksResponse`, little-endian. */
+const part: Codec<Part> = {
+  write({ rows, until }) {
+    const writer = new ByteWriter();
+    writer.u8(until ? 1 : 0);
+    writer.u16(until?.shard ?? 0);
+    writer.f64(until?.order ?? 0);
+    writer.u32(rows.length);
+    for (const { order } of rows) writer.f64(order);
+    const views = create(ListTasksResponseSchema, { tasks: rows.map(({ view }) => view) });
+    writer.bytes(tasks.write(views));
+    return writer.take();
+  },
+  read(bytes) {
+    const reader = new SpanReader('a list of tasks of another broker');
+    reader.open(bytes, 0, bytes.length);
+    const more = reader.u8() === 1;
+    const until = { shard: reader.u16(), order: reader.f64() };
+    const orders: number[] = [];
+    for (let left = reader.u32(); left > 0; left--) orders.push(reader.f64());
+    const { tasks: views } = tasks.read(bytes.subarray(reader.at));
+    if (views.length !== orders.length) throw reader.corrupt('is not of one piece');
+    const rows = views.map((view, index) => ({ shard: view.shard, order: orders[index]!, view }));
+    return { rows, until: more ? until : undefined };
+  },
+};
+
+const QUESTION: Question<Scoped<ListTasksRequest>, Part> = {
+  ...scopedQuestionOf(BrokerService.method.listTasks),
+  response: part,
+};
+
+/** Whether `name` is the mailbox, or holds its dead letters or its kept results. */
+function belongsTo(name: string, mailbox: string): boolean {
+  return isPartOf(name, mailbox) || isPartOf(livingMailbox(name), mailbox);
+}
+
+/** Whether `name` is the mailbox itself or one of its parts. */
+function isPartOf(name: string, mailbox: string): boolean {
+  return name === mailbox || (name.startsWith(mailbox) && laneOf(name)?.base === mailbox);
+}

@@ -1,0 +1,271 @@
+import { create } from '@bufbuild/protobuf';
+import type { Broker } from '../../broker/broker.ts';
+import { allToEnd } from '../../broker/owner/read-barrier.ts';
+import type { Done } from '../../std/done.ts';
+import type { Scoped } from '../../broker/rpc/method.ts';
+import { message, scoped, scopedQuestionOf } from '../../broker/rpc/method.ts';
+import type { ShardQuestion } from '../../broker/rpc/router.ts';
+import type { Found } from '../../broker/tasks/views.ts';
+import { checkTaskId, findInLanes, resultOf, searchTasks, viewTask } from '../../broker/tasks/views.ts';
+import { waitOf } from '../../broker/tasks/wait-reason.ts';
+import { checkQualified, isIn } from '../../core/namespace.ts';
+import { replyMailbox } from '../../core/mailbox-name.ts';
+import type { Clock } from '../../std/clock.ts';
+import { toHubError } from '../../std/errors.ts';
+import type {
+  GetTaskRequest,
+  GetTaskResponse,
+  ListTasksResponse,
+  TaskView,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import {
+  Broker as BrokerService,
+  GetTaskRequestSchema,
+  GetTaskResponseSchema,
+  ListTasksResponseSchema,
+  TaskViewSchema,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { CancelCall } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Rights } from '../../auth/policy/permissions.ts';
+import type { Admission } from '../../auth/access-control.ts';
+
+/**
+ * How many tasks with the same id a broker looks for if the caller's rights are limited. Tasks that it may not see must
+ * not hide the one that it may.
+ */
+const NAMESAKES = 100;
+
+/** Finds and cancels single tasks anywhere in the cluster, according to the rights of the caller. */
+export class TaskFinder {
+  private readonly broker: Broker;
+  private readonly clock: Clock;
+  private readonly first: ShardQuestion<Scoped<GetTaskRequest>, GetTaskResponse>;
+  private readonly namesakes: ShardQuestion<Scoped<GetTaskRequest>, ListTasksResponse>;
+
+  constructor(broker: Broker, clock: Clock) {
+    const { router } = broker;
+    this.broker = broker;
+    this.clock = clock;
+    this.first = router.aboutShards(
+      scopedQuestionOf(BrokerService.method.getTask),
+      true,
+      (question, shards, done) =>
+        this.findHere(question, shards, 1, (error, found) => {
+          if (error) done(error, undefined);
+          else done(undefined, this.responseOf(question.request, found[0]));
+        }),
+    );
+    this.namesakes = router.aboutShards(
+      {
+        name: 'FindTasks',
+        request: scoped(message(GetTaskRequestSchema)),
+        response: message(ListTasksResponseSchema),
+      },
+      true,
+      (question, shards, done) =>
+        this.findHere(question, shards, NAMESAKES, (error, found) => {
+          if (error) return done(error, undefined);
+          const tasks = found.map((one) => this.viewOf(question.request, one));
+          // Many reports would not fit into one message between brokers.
+          for (const task of tasks) delete task.progress;
+          done(undefined, create(ListTasksResponseSchema, { tasks }));
+        }),
+    );
+  }
+
+  /**
+   * Finds a task that the caller may see. The response is empty if there is none, and the error is `permission` if the
+   * caller may not know whether there is one.
+   */
+  get(request: GetTaskRequest, admission: Admission, done: Done<GetTaskResponse>): void {
+    const { mailbox } = request;
+    const rights = admission.judged();
+    const answered: Done<GetTaskResponse> = (error, response) => {
+      if (error) return done(error, undefined);
+      if (response.task) concealed(response.task, rights);
+      // Who may work on a mailbox may see its tasks, but not what others have answered.
+      if (response.result && !rights.may({ does: 'read', to: replyMailbox(response.result.requester) }))
+        delete response.result;
+      if (response.task || mailbox === '') return done(undefined, response);
+      // A caller without the right to read the mailbox may not know either whether the task exists.
+      refusing(() => admission.require({ does: 'read', to: mailbox }, 'mailbox'), done, response);
+    };
+    this.find(request, admission, (view) => maySee(rights, view), answered);
+  }
+
+  /** Cancels a task. The caller must be its requester, or have the right to manage its mailbox. */
+  cancel(
+    { mailbox, taskId, reason }: Pick<CancelCall, 'mailbox' | 'taskId' | 'reason'>,
+    admission: Admission,
+    done: Done<CancelOutcome>,
+  ): void {
+    const { broker } = this;
+    const rights = admission.judged();
+    if (mailbox !== '' && (!rights.limited || rights.may({ does: 'manage', to: mailbox }))) {
+      return broker.cancel(mailbox, taskId, reason, done);
+    }
+    const request = create(GetTaskRequestSchema, { taskId, mailbox });
+    const may = (view: TaskView): boolean =>
+      isAskedBy(rights, view) || rights.may({ does: 'manage', to: view.mailbox }) || isKnownEnd(rights, view);
+    this.find(request, admission, may, (error, response) => {
+      if (error) return done(error, undefined);
+      const { task } = response;
+      if (task) return broker.cancel(task.mailbox, taskId, reason, done);
+      if (mailbox === '' || rights.reaches(mailbox)) {
+        return done(undefined, CancelOutcome.NOT_FOUND);
+      }
+      refusing(
+        () => admission.require({ does: 'manage', to: mailbox }, 'mailbox'),
+        done,
+        CancelOutcome.NOT_FOUND,
+      );
+    });
+  }
+
+  /**
+   * Finds a task for which `fits` returns true. For callers with limited rights, all tasks with that id are examined.
+   */
+  private find(
+    request: GetTaskRequest,
+    admission: Admission,
+    fits: (view: TaskView) => boolean,
+    done: Done<GetTaskResponse>,
+  ): void {
+    const { broker } = this;
+    const { namespace } = admission.names;
+    const { taskId, mailbox } = request;
+    try {
+      checkTaskId(taskId);
+      if (mailbox !== '') checkQualified(mailbox, 'mailbox');
+    } catch (error) {
+      return done(toHubError(error), undefined);
+    }
+    if (mailbox === '') return this.findAnywhere(request, admission, fits, done);
+    const at = broker.mailboxOf(mailbox, taskId);
+    const asked = create(GetTaskRequestSchema, { ...request, mailbox: at });
+    this.first.ofShard(broker.shardOf(at), { namespace, request: asked }, (error, response) => {
+      if (error) return done(error, undefined);
+      const { task } = response;
+      if (task) return done(undefined, fits(task) ? response : create(GetTaskResponseSchema));
+      // The task may not have been moved yet to where its mailbox lives now, or be held where that lived before.
+      if (broker.atlas.isUntouched) done(undefined, response);
+      else this.findAnywhere(asked, admission, fits, done);
+    });
+  }
+
+  private findAnywhere(
+    request: GetTaskRequest,
+    admission: Admission,
+    fits: (view: TaskView) => boolean,
+    done: Done<GetTaskResponse>,
+  ): void {
+    const { namespace } = admission.names;
+    const nothing = create(GetTaskResponseSchema);
+    if (admission.judged().limited) {
+      const among = ({ tasks }: ListTasksResponse): TaskView | undefined => tasks.find(fits);
+      const { taskId, mailbox: asked } = request;
+      // What else was asked for is only taken from the task that is found.
+      return this.namesakes.ofAll(
+        { namespace, request: create(GetTaskRequestSchema, { taskId, mailbox: asked }) },
+        (error, responses) => {
+          if (error) return done(error, undefined);
+          const task = responses.map(among).find((view) => view !== undefined);
+          if (!task) return done(undefined, nothing);
+          const { mailbox, shard } = task;
+          this.first.ofShard(
+            shard,
+            { namespace, request: create(GetTaskRequestSchema, { ...request, mailbox }) },
+            done,
+          );
+        },
+        (response) => among(response) !== undefined,
+      );
+    }
+    const found = ({ task }: GetTaskResponse): boolean => task !== undefined;
+    this.first.ofAll(
+      { namespace, request },
+      (error, responses) => {
+        if (error) done(error, undefined);
+        else done(undefined, responses.find(found) ?? nothing);
+      },
+      found,
+    );
+  }
+
+  private findHere(
+    { namespace, request: { taskId, mailbox } }: Scoped<GetTaskRequest>,
+    shards: readonly number[],
+    most: number,
+    done: Done<readonly Found[]>,
+  ): void {
+    const { broker, clock } = this;
+    const owners = shards.map((shard) => broker.shards.owner(shard)!);
+    const look = (answer: (found: readonly Found[]) => void): void => {
+      if (mailbox === '') {
+        const fits = (name: string): boolean => isIn(namespace, name);
+        return searchTasks({ owners }, clock, { id: taskId, fits, most }, answer);
+      }
+      const found = findInLanes(owners, mailbox, taskId);
+      answer(found ? [found] : []);
+    };
+    look((found) => {
+      if (found.length > 0) return done(undefined, found);
+      // It may have been acknowledged, and not be read from the log yet.
+      allToEnd(owners, (error) => {
+        if (error) done(error, undefined);
+        else look((late) => done(undefined, late));
+      });
+    });
+  }
+
+  private responseOf(request: GetTaskRequest, found: Found | undefined): GetTaskResponse {
+    if (!found) return create(GetTaskResponseSchema);
+    const { broker, clock } = this;
+    const task = this.viewOf(request, found);
+    const wait =
+      request.explain && 'slot' in found ? waitOf(found.owner, found.slot, clock.now()) : undefined;
+    if (wait) wait.broker = broker.id;
+    const result = request.includeResult ? resultOf(found) : undefined;
+    return create(GetTaskResponseSchema, { task, ...(wait ? { wait } : {}), ...(result ? { result } : {}) });
+  }
+
+  private viewOf({ taskId, mailbox, includeTask }: GetTaskRequest, found: Found): TaskView {
+    const { broker, clock } = this;
+    return create(TaskViewSchema, viewTask(broker, found, taskId, mailbox, clock.now(), includeTask));
+  }
+}
+
+/** Hides the session that holds a task from callers that may not list agents. */
+export function concealed(view: TaskView, rights: Rights): TaskView {
+  if (rights.limited && !rights.may({ does: 'admin', to: 'listAgents' })) view.sessionId = '';
+  return view;
+}
+
+function maySee(rights: Rights, view: TaskView): boolean {
+  if (!rights.limited) return true;
+  return (
+    isAskedBy(rights, view) || rights.may({ does: 'read', to: view.mailbox }) || isKnownEnd(rights, view)
+  );
+}
+
+function isAskedBy(rights: Rights, { requester }: TaskView): boolean {
+  return requester !== '' && rights.may({ does: 'be', to: requester });
+}
+
+/**
+ * Whether all that is known about a task is that its id was used in the mailbox, and how it ended. Publishing the id
+ * again would reveal as much.
+ */
+function isKnownEnd(rights: Rights, { mailbox, acceptedAtMs }: TaskView): boolean {
+  return acceptedAtMs === 0n && rights.reaches(mailbox);
+}
+
+function refusing<T>(check: () => void, done: Done<T>, value: T): void {
+  try {
+    check();
+  } catch (error) {
+    return done(toHubError(error), undefined);
+  }
+  done(undefined, value);
+}

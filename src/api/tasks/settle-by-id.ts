@@ -1,0 +1,285 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import type { Place } from '../../broker/tasks/settle-by-id.ts';
+import { answer, askedIn, endsTask, placeIn, requesterOf } from '../../broker/tasks/settle-by-id.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { recipientOf } from '../../broker/owner/task-fields.ts';
+import type { Done } from '../../std/done.ts';
+import type { Codec, Scoped } from '../../broker/rpc/method.ts';
+import { nothing, scoped, text } from '../../broker/rpc/method.ts';
+import type { BrokersQuestion, ShardQuestion } from '../../broker/rpc/router.ts';
+import { qualified } from '../../core/namespace.ts';
+import { Outcome } from '../../core/shard/state.ts';
+import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';
+import type { Clock } from '../../std/clock.ts';
+import { HubError, limitReached } from '../../std/errors.ts';
+import { asBuffer, ByteWriter } from '../../wire/codec/bytes.ts';
+import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+import {
+  answerOf,
+  nativeProgress,
+  nativeResult,
+  outcomeOf,
+  readProgress,
+  readResult,
+} from '../../frontend/eventbus/translate.ts';
+import { PublishResponseSchema } from '../../wire/gen/eventbus/eventbus_pb.ts';
+import { SpanReader } from '../../wire/codec/bounded-reader.ts';
+import type { Admission } from '../../auth/access-control.ts';
+import { promised } from '../../auth/access-control.ts';
+
+/** `PublishResponse{success: true}`, serialized. */
+export const SUCCESS = Buffer.of(0x08, 0x01);
+
+/** How long to wait until other brokers have received a result for all streams, in milliseconds. */
+const FOR_ALL_MS = 2000;
+
+/** The dependencies of {@link Reports}. */
+export interface ReportsOptions {
+  readonly broker: Broker;
+  readonly clock: Clock;
+  /** The maximum size of a report, in bytes. */
+  readonly taskBytes: number;
+  /** Sends a `PublishTaskResultRequest` for an unknown task to all result streams of the namespace at this broker. */
+  readonly resultForAll: (namespace: string, request: Buffer) => void;
+}
+
+type Result = ReturnType<typeof readResult>;
+type Progress = ReturnType<typeof readProgress>;
+
+/** A report, and the mailbox of the task that it refers to. */
+interface Report<T> {
+  readonly mailbox: string;
+  /** The serialized event bus request, and its decoded content. */
+  readonly request: Buffer;
+  readonly said: T;
+}
+
+/** The outcome of a report. `late` means that the task had already ended differently. */
+const Fate = { unknown: 0, taken: 1, late: 2 } as const;
+type Fate = (typeof Fate)[keyof typeof Fate];
+
+/**
+ * Handles results and progress from agents that name the task and themselves instead of a lease.
+ *
+ * A report refers to the task with that id in the executor's own mailbox or, if there is none, to one that was
+ * delivered without a lease anywhere, preferably one that has no result yet. If there is no such task either, everybody
+ * who listens gets the report.
+ */
+export class Reports {
+  private readonly options: ReportsOptions;
+  private readonly results: ShardQuestion<Report<Result>, Fate>;
+  private readonly progresses: ShardQuestion<Report<Progress>, Fate>;
+  private readonly places: ShardQuestion<Scoped<string>, Place | undefined>;
+  private readonly strays: BrokersQuestion<Scoped<Buffer>, undefined>;
+
+  constructor(options: ReportsOptions) {
+    const { broker, resultForAll } = options;
+    const { router } = broker;
+    this.options = options;
+    this.results = router.aboutShards(
+      { name: 'ReportResult', request: reportOf(readResult), response: fate },
+      false,
+      (request, _shards, done) => this.resultHere(request, done),
+    );
+    this.progresses = router.aboutShards(
+      { name: 'ReportProgress', request: reportOf(readProgress), response: fate },
+      false,
+      (request, _shards, done) => done(undefined, this.progressHere(request)),
+    );
+    this.places = router.aboutShards(
+      { name: 'AwaitedIn', request: scoped(text), response: place },
+      true,
+      ({ namespace, request: id }, shards, done) =>
+        done(
+          undefined,
+          placeIn(
+            shards.flatMap((shard) => broker.shards.owner(shard) ?? []),
+            namespace,
+            id,
+          ),
+        ),
+    );
+    this.strays = router.toBrokers(
+      { name: 'ResultForAll', request: scoped(bytes), response: nothing },
+      ({ namespace, request }, done) => {
+        resultForAll(namespace, request);
+        done(undefined, undefined);
+      },
+    );
+  }
+
+  /** Handles an `eventbus.PublishTaskResultRequest`. Returns a serialized `PublishResponse`. */
+  async result(request: Buffer, admission: Admission): Promise<Buffer> {
+    const said = readResult(request);
+    this.checkSize(said.bytes, 'result');
+    const taken = await this.take(this.results, request, said, admission);
+    const { namespace } = admission.names;
+    if (taken === Fate.unknown) this.strays.ofEach({ namespace, request }, FOR_ALL_MS, () => {});
+    return taken === Fate.late ? late() : SUCCESS;
+  }
+
+  /** Handles an `eventbus.PublishTaskProgressRequest`. Returns a serialized `PublishResponse`. */
+  async progress(request: Buffer, admission: Admission): Promise<Buffer> {
+    const { broker, clock } = this.options;
+    const said = readProgress(request);
+    this.checkSize(said.bytes, 'progress');
+    const taken = await this.take(this.progresses, request, said, admission);
+    if (taken === Fate.unknown) {
+      // Carries the namespace, even if there is no executor.
+      const to = qualified(admission.names.namespace, said.message.executorAgentId);
+      const by = { to, requester: '', now: clock.now() };
+      const stray = nativeProgress(said, by);
+      broker.progress.passToAll(admission.names.namespace, stray);
+    }
+    return SUCCESS;
+  }
+
+  /**
+   * Passes a report to the broker that serves its task, provided that the executor may report on it. Returns `unknown`
+   * if there is no such task.
+   *
+   * @throws HubError `permission` if the caller may not act as the executor, or `not_found` if the task is unknown and
+   *   the caller may not broadcast.
+   */
+  private async take<T extends Result | Progress>(
+    question: ShardQuestion<Report<T>, Fate>,
+    request: Buffer,
+    said: T,
+    admission: Admission,
+  ): Promise<Fate> {
+    const { taskId: id, executorAgentId } = said.message;
+    const executor = admission.names.enter(executorAgentId, 'executor_agent_id');
+    const rights = admission.judged();
+    if (rights.limited) admission.require({ does: 'be', to: executor }, 'executor_agent_id');
+    const taken = await this.takeFrom(question, request, said, admission);
+    if (taken !== Fate.unknown || rights.reaches(BROADCAST)) return taken;
+    throw new HubError('not_found', `there is no task ${id} that ${executor} could report on`, {
+      field: 'task_id',
+    });
+  }
+
+  private async takeFrom<T extends Result | Progress>(
+    question: ShardQuestion<Report<T>, Fate>,
+    request: Buffer,
+    said: T,
+    admission: Admission,
+  ): Promise<Fate> {
+    const { broker } = this.options;
+    const { names } = admission;
+    const rights = admission.judged();
+    const { taskId: id, executorAgentId: executor } = said.message;
+    if (Buffer.byteLength(id) > MAX_ID_BYTES) return Fate.unknown;
+    const ask = (mailbox: string): Promise<Fate> =>
+      promised((done) => question.ofShard(broker.shardOf(mailbox), { mailbox, request, said }, done));
+    if (isAgentId(executor)) {
+      const taken = await ask(names.enter(executor, 'executor_agent_id'));
+      if (taken !== Fate.unknown) return taken;
+    }
+    const awaits = (one: Place | undefined): boolean => one?.answered === false && rights.owns(one.mailbox);
+    const asked = { namespace: names.namespace, request: id };
+    const places = await promised<readonly (Place | undefined)[]>((done) =>
+      this.places.ofAll(asked, done, awaits),
+    );
+    const found = places.find(awaits) ?? places.find((one) => one && rights.owns(one.mailbox));
+    return found ? ask(found.mailbox) : Fate.unknown;
+  }
+
+  private resultHere({ mailbox, said: result }: Report<Result>, done: Done<Fate>): void {
+    const { broker, clock } = this.options;
+    const { taskId, executorAgentId: executor, status, errorMessage } = result.message;
+    const asked = askedIn(broker, mailbox, taskId);
+    const outcome = outcomeOf(status);
+    if (!asked) return done(undefined, Fate.unknown);
+    // Reporting the same outcome again is fine.
+    const again = asked.state === 'ended' && asked.outcome === outcome && outcome !== 0;
+    if (asked.state === 'ended') return done(undefined, again ? Fate.taken : Fate.late);
+    const { owner } = asked;
+    const { requester, ...task } = requesterOf(asked)!;
+    const durable = (): void => done(undefined, Fate.taken);
+    if (asked.state === 'awaited' || outcome === 0) {
+      if (requester === '') return durable();
+      const awaited =
+        asked.state === 'awaited'
+          ? asked.awaited
+          : { mailbox: task.to, type: task.type, requester: recipientOf(owner.state, asked.slot) };
+      const native = nativeResult(result, { ...task, requester, now: clock.now() });
+      const ends = endsTask(owner, mailbox, taskId, executor);
+      owner.endings.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
+      return owner.settled(durable);
+    }
+    const by = { executor, payload: answerOf(result.bytes) };
+    const inTime =
+      outcome === Outcome.cancelled
+        ? owner.endings.cancel(asked.slot, errorMessage, clock.now())
+        : answer(owner, asked.slot, outcome === Outcome.succeeded, errorMessage, by, clock.now());
+    if (inTime) owner.settled(durable);
+    else done(undefined, Fate.late);
+  }
+
+  private progressHere({ mailbox, said: progress }: Report<Progress>): Fate {
+    const { broker, clock } = this.options;
+    const asked = askedIn(broker, mailbox, progress.message.taskId);
+    if (!asked) return Fate.unknown;
+    const by = requesterOf(asked);
+    if (by) broker.progress.pass(nativeProgress(progress, { ...by, now: clock.now() }), by.origin);
+    return Fate.taken;
+  }
+
+  private checkSize(bytesOf: Buffer, name: string): void {
+    const { taskBytes } = this.options;
+    if (bytesOf.length <= taskBytes) return;
+    throw limitReached(
+      'limits.taskBytes',
+      `the ${name} has ${bytesOf.length} bytes; at most ${taskBytes} are accepted`,
+    );
+  }
+}
+
+function late(): Buffer {
+  const error = 'the task has ended before; this result was not kept';
+  return asBuffer(toBinary(PublishResponseSchema, create(PublishResponseSchema, { success: false, error })));
+}
+
+function isAgentId(name: string): boolean {
+  try {
+    checkAgentId(name, 'executor');
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function reportOf<T>(read: (request: Buffer) => T): Codec<Report<T>> {
+  return {
+    write({ mailbox, request }) {
+      const writer = new ByteWriter(mailbox.length + request.length + 16);
+      writer.longText(mailbox);
+      writer.bytes(request);
+      return writer.take();
+    },
+    read(written) {
+      const reader = new SpanReader('a report from another broker');
+      reader.open(written, 0, written.length);
+      const mailbox = reader.longText();
+      const request = written.subarray(reader.at);
+      return { mailbox, request, said: read(request) };
+    },
+  };
+}
+
+const fate: Codec<Fate> = {
+  write: (value) => Buffer.of(value),
+  read: ([value]) => (value === Fate.taken || value === Fate.late ? value : Fate.unknown),
+};
+/**
+ * The mailbox, preceded by a line feed if the task there has already been answered. Mailboxes can't contain line feeds.
+ */
+const place: Codec<Place | undefined> = {
+  write: (one) => Buffer.from(one ? `${one.answered ? '\n' : ''}${one.mailbox}` : ''),
+  read(written) {
+    const said = written.toString();
+    const answered = said.startsWith('\n');
+    return said === '' ? undefined : { mailbox: answered ? said.slice(1) : said, answered };
+  },
+};
+const bytes: Codec<Buffer> = { write: (value) => value, read: (written) => written };

@@ -1,0 +1,224 @@
+import { hash } from 'node:crypto';
+import { BlockList, isIP } from 'node:net';
+import type { PeerCertificate } from 'node:tls';
+import type { Done } from '../std/done.ts';
+import type { Clock } from '../std/clock.ts';
+import { HubError, toHubError } from '../std/errors.ts';
+import type { Principal } from './policy/principal.ts';
+import { ANONYMOUS, loopback, principal } from './policy/principal.ts';
+import type { JwtIssuer } from './jwt.ts';
+import { issuerOf } from './jwt.ts';
+import { isLocalPeer } from '../transport/local-caller.ts';
+import type { Tokens } from './tokens.ts';
+import { holderOf } from './tokens.ts';
+
+/** The part of a verified client certificate that names the principal. With `none`, certificates don't name anybody. */
+export type CertificateName = 'none' | 'cn' | 'dns' | 'uri';
+
+/** The credentials that a {@link Lock} accepts. */
+export interface LockOptions {
+  /** The current tokens of agents: first those of the configuration, then those of the tokens file, if there is one. */
+  readonly tokens: () => readonly Tokens[];
+  /** The same for administrators. */
+  readonly adminTokens: () => readonly Tokens[];
+  readonly issuers: readonly JwtIssuer[];
+  readonly certificates: CertificateName;
+  /** Admits anybody, provided that no credentials are configured for agents. */
+  readonly insecure: boolean;
+  readonly clock: Clock;
+}
+
+/** The credentials of a call. */
+export interface Credentials {
+  /** The value of the header or metadata entry `authorization`. */
+  readonly authorization: string | undefined;
+  /** The bare IP address of the peer. Undefined if it is unknown, or if the peer is a proxy for somebody else. */
+  readonly address: string | undefined;
+  /** The certificate of the peer, if it presented one that was verified. */
+  readonly certificate: () => PeerCertificate | undefined;
+}
+
+/** How long a verified JWT is trusted without verifying it again, in milliseconds, and how many are remembered. */
+const BELIEVED_MS = 60_000;
+const BELIEVED = 10_000;
+/** Longer tokens are rejected without being looked up. */
+const MAX_TOKEN = 16 * 1024;
+
+/**
+ * Authenticates callers. Several kinds of credentials can be accepted at once: static bearer tokens (RFC 6750), tokens
+ * of an issuer (JWT) and client certificates. If none of them is configured, callers on this machine are admitted.
+ *
+ * | presents | if | is admitted as |
+ * |---|---|---|
+ * | an admin token | always | that administrator |
+ * | an agent's token, static or from an issuer | always | that agent |
+ * | any other token | always | nobody; but if no tokens are configured, it is ignored |
+ * | a verified certificate | certificates name principals | that agent |
+ * | nothing | local, and there are no admin tokens | an administrator |
+ * | nothing | local, there are admin tokens, and agents need no credentials | an agent |
+ * | nothing | `insecure`, and agents need no credentials | an agent |
+ * | nothing | otherwise | nobody |
+ *
+ * {@link isLocalPeer} decides which callers are local. Only the hashes of static tokens are kept in memory.
+ */
+export class Lock {
+  readonly #options: LockOptions;
+  /** Recently verified JWTs, by their hash. */
+  readonly #believed = new Map<string, { readonly principal: Principal; readonly until: number }>();
+
+  constructor(options: LockOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Authenticates a caller. `done` is called immediately, unless a JWT has to be verified first. The error is
+   * `unauthenticated` if the caller is not admitted, or `unavailable` if the keys of an issuer can't be fetched.
+   */
+  authenticate(credentials: Credentials, done: Done<Principal>): void {
+    let found: Principal | { readonly token: string; readonly issuer: JwtIssuer };
+    try {
+      found = this.#find(credentials);
+    } catch (error) {
+      return done(toHubError(error), undefined);
+    }
+    if ('issuer' in found) this.#believe(found.token, found.issuer, done);
+    else done(undefined, found);
+  }
+
+  /**
+   * The current version of an admitted principal, whose token may have other groups by now. Returns `undefined` if the
+   * token was removed, or now belongs to another name or namespace. Another token with the same name does not count.
+   */
+  renewed(principal: Principal): Principal | undefined {
+    const { token, role, name, namespace } = principal;
+    if (token === undefined) return principal;
+    const { tokens, adminTokens } = this.#options;
+    const known = role === 'admin' ? adminTokens() : tokens();
+    const now = known.map((each) => each.get(token)).find((one) => one !== undefined);
+    return now?.name === name && now.namespace === namespace ? now : undefined;
+  }
+
+  #find({ authorization, address, certificate }: Credentials) {
+    const { issuers, certificates, insecure } = this.#options;
+    const agents = areAsked(this.#options.tokens()) || issuers.length > 0;
+    const admins = areAsked(this.#options.adminTokens());
+    if (authorization !== undefined && (agents || admins)) return this.#holder(authorization);
+    const shown = certificates === 'none' ? undefined : certificate();
+    if (shown) {
+      const expiresAt = Date.parse(shown.valid_to) || Infinity;
+      return principal('cert', nameIn(shown, certificates), { expiresAt });
+    }
+    const keyless = !agents && certificates === 'none';
+    if (address !== undefined && isLocalPeer(address)) {
+      if (!admins) return loopback('admin');
+      if (keyless) return loopback('agent');
+    }
+    if (insecure && keyless) return ANONYMOUS;
+    const needed = certificates === 'none' ? 'a token' : 'a token, or a client certificate that is valid,';
+    throw new HubError('unauthenticated', `${needed} is needed; send "authorization: Bearer <token>"`);
+  }
+
+  #holder(authorization: string) {
+    const { tokens, adminTokens, issuers } = this.#options;
+    const token = /^bearer +(\S+) *$/i.exec(authorization)?.[1];
+    if (token === undefined || token.length > MAX_TOKEN) {
+      throw new HubError(
+        'unauthenticated',
+        'the header is not understood; send "authorization: Bearer <token>"',
+      );
+    }
+    for (const known of [...adminTokens(), ...tokens()]) {
+      const holder = holderOf(known, token);
+      if (holder) return holder;
+    }
+    const named = issuers.length === 0 ? undefined : issuerOf(token);
+    if (named === undefined) {
+      throw new HubError(
+        'unauthenticated',
+        'the token is not known to this broker; check it, or ask for one',
+      );
+    }
+    const issuer = issuers.find((one) => one.issuer === named);
+    if (issuer) return { token, issuer };
+    throw new HubError('unauthenticated', 'the token is of an issuer that this broker does not trust');
+  }
+
+  #believe(token: string, issuer: JwtIssuer, done: Done<Principal>): void {
+    const { clock } = this.#options;
+    const key = hash('sha256', token, 'hex');
+    const known = this.#believed.get(key);
+    if (known && clock.now() < known.until) return done(undefined, known.principal);
+    this.#believed.delete(key);
+    issuer.verify(token).then(
+      (holder) => {
+        if (this.#believed.size >= BELIEVED) this.#believed.clear();
+        const until = Math.min(holder.expiresAt, clock.now() + BELIEVED_MS);
+        this.#believed.set(key, { principal: holder, until });
+        done(undefined, holder);
+      },
+      (error: unknown) => done(toHubError(error), undefined),
+    );
+  }
+}
+
+/**
+ * Whether tokens of a kind are required. A tokens file requires them even when it is empty: whoever removes the last
+ * token does not mean to admit everybody.
+ */
+function areAsked([listed, file]: readonly Tokens[]): boolean {
+  return file !== undefined || (listed?.size ?? 0) > 0;
+}
+
+/** The name in a certificate. If there are several of the same kind, the first one counts. */
+function nameIn({ subject, subjectaltname = '' }: PeerCertificate, part: CertificateName): string {
+  const kind = { none: '', cn: '', dns: 'DNS:', uri: 'URI:' }[part];
+  const [cn] = [subject.CN].flat();
+  // Values that contain a comma are quoted. They are not accepted as names.
+  const alternative = subjectaltname.split(', ').find((one) => one.startsWith(kind));
+  const name = part === 'cn' ? cn : alternative?.slice(kind.length);
+  if (name && !name.includes('"')) return name;
+  throw new HubError(
+    'unauthenticated',
+    `the client certificate has no ${part === 'cn' ? 'common name' : `${kind} subject alternative name`} (auth.certificates: ${part})`,
+  );
+}
+
+/**
+ * Refuses to listen on an address that strangers can reach if nothing would stop them.
+ *
+ * @param host as configured: an address or a name.
+ * @param key the configuration key of the host.
+ * @param open whether callers need no credentials and this was not explicitly allowed with `insecure`.
+ * @throws HubError `invalid`, explaining the alternatives.
+ */
+export function guardListen(host: string, key: string, open: boolean): void {
+  if (!open || isLoopbackHost(host)) return;
+  throw new HubError(
+    'invalid',
+    `${key} is ${host === '' ? 'empty, which is every address' : host}: ` +
+      'others could reach the broker, and nothing is asked of them. Do one of these: ' +
+      'set auth.tokens (or auth.tokensFile, or jwt.issuer), so that callers need one; ' +
+      `set ${key} to 127.0.0.1, so that only this machine reaches it; ` +
+      'or set insecure (--insecure), if the network in front of it keeps strangers out.',
+    { field: key },
+  );
+}
+
+/**
+ * Extracts the bare address from that of a peer, such as `127.0.0.1:1234` or `::1:1234`. Returns undefined
+ * if there is none.
+ */
+export function addressOfPeer(peer: string): string | undefined {
+  const address = peer.slice(0, Math.max(0, peer.lastIndexOf(':'))).replace(/^\[(.*)\]$/, '$1');
+  return isIP(address) === 0 ? undefined : address;
+}
+
+/** Whether a listener on this host is unreachable from other machines. For callers, see {@link isLocalPeer}. */
+export function isLoopbackHost(host: string): boolean {
+  const family = isIP(host);
+  return family === 0 ? host === 'localhost' : LOOPBACK.check(host, family === 4 ? 'ipv4' : 'ipv6');
+}
+
+const LOOPBACK = new BlockList();
+LOOPBACK.addSubnet('127.0.0.0', 8, 'ipv4');
+LOOPBACK.addAddress('::1', 'ipv6');

@@ -1,0 +1,122 @@
+import { readFileSync } from 'node:fs';
+import { request as httpRequest } from 'node:http';
+import { request as httpsRequest } from 'node:https';
+import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
+import { createLocalJWKSet, createRemoteJWKSet, customFetch, errors } from 'jose';
+import { readText } from '../config/read-text.ts';
+import { withoutLogin } from '../std/redact-url.ts';
+import type { Clock } from '../std/clock.ts';
+import { messageOf } from '../std/errors.ts';
+import type { Logger } from '../std/logger.ts';
+import { pemIn, textIn } from '../std/text.ts';
+
+const MAX_JWKS_BYTES = 1024 * 1024;
+/** How often the keys are fetched while there are tokens to verify, in milliseconds. */
+const REFRESH_MS = 10 * 60_000;
+/** A key that is not known is looked for this often at most, in milliseconds. */
+const COOLDOWN_MS = 5000;
+/** How long known keys can be used while the URL gives none. A key that was revoked may count for as long. */
+const OUTAGE_MS = 24 * 60 * 60_000;
+
+/** Options of {@link remoteKeys}. */
+export interface RemoteKeysOptions {
+  /** The URL. */
+  readonly jwks: string;
+  /** How the configuration calls the issuer, for messages: `jwt`. */
+  readonly section: string;
+  /** Authorities, PEM, for the URL; and a file with the bearer token that it wants. */
+  readonly caFile?: string | undefined;
+  readonly tokenFile?: string | undefined;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** Finds keys in the JSON Web Key Set at a URL. While the URL gives none, the last ones stay in use for a day. */
+export function remoteKeys(options: RemoteKeysOptions): JWTVerifyGetKey {
+  const { jwks, section, clock, logger } = options;
+  let last: { readonly text: string; readonly at: number } | undefined;
+  /** Why the URL gave no keys the last time. */
+  let outage: unknown;
+  let loggedWarning: string | undefined;
+  const fetchOrKeep = async (url: string, { signal }: { signal: AbortSignal }): Promise<Response> => {
+    try {
+      const text = textIn(await download(url, signal, options));
+      checkKeySet(text);
+      last = { text, at: clock.now() };
+      outage = loggedWarning = undefined;
+    } catch (error) {
+      outage = error;
+      if (last && clock.now() - last.at >= OUTAGE_MS) last = undefined;
+      const reason = signal.aborted ? 'the request timed out' : reasonOf(error);
+      const effect = last ? 'the known keys stay in use for a day' : 'its tokens are refused';
+      const message = `fetching ${section}.jwks failed; ${effect}`;
+      // Without keys every token causes a fetch, so only changes are logged.
+      if (loggedWarning !== message + reason)
+        logger.warn({ url: withoutLogin(jwks), error: reason }, message);
+      loggedWarning = message + reason;
+      if (!last) throw error;
+    }
+    return new Response(last.text);
+  };
+  const keys = createRemoteJWKSet(new URL(jwks), {
+    cacheMaxAge: REFRESH_MS,
+    cooldownDuration: COOLDOWN_MS,
+    [customFetch]: fetchOrKeep,
+  });
+  return async (header, token) => {
+    try {
+      return await keys(header, token);
+    } catch (error) {
+      // It may be a new key.
+      throw error instanceof errors.JWKSNoMatchingKey ? (outage ?? error) : error;
+    }
+  };
+}
+
+function checkKeySet(text: string): void {
+  try {
+    createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
+  } catch (cause) {
+    throw new Error('the response is not a JSON Web Key Set: {"keys": […]}', { cause });
+  }
+}
+
+/** If a host has several addresses, Node reports the failed connections in an AggregateError without a message. */
+function reasonOf(error: unknown): string {
+  const { errors: attempts = [error] } = error as Partial<AggregateError>;
+  return attempts.map(messageOf).join('; ');
+}
+
+/** Node's own fetch knows neither the authorities of a cluster nor how much is too much. */
+function download(
+  url: string,
+  signal: AbortSignal,
+  { caFile, tokenFile }: RemoteKeysOptions,
+): Promise<Buffer> {
+  const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
+  const authorization =
+    tokenFile === undefined ? {} : { authorization: `Bearer ${readText(tokenFile, tokenFile).trim()}` };
+  const ask = url.startsWith('https:') ? httpsRequest : httpRequest;
+  const asked = ask(url, {
+    headers: { accept: 'application/json, application/jwk-set+json', ...authorization },
+    signal,
+    ...(caFile === undefined ? {} : { ca: pemIn(readFileSync(caFile)) }),
+  });
+  asked.on('error', reject);
+  asked.on('response', (response) => {
+    const chunks: Buffer[] = [];
+    let size = 0;
+    response.on('data', (chunk: Buffer) => {
+      size += chunk.length;
+      if (size > MAX_JWKS_BYTES) asked.destroy(new Error('the response is larger than 1 MiB'));
+      else chunks.push(chunk);
+    });
+    response.on('error', reject);
+    response.on('end', () => {
+      if (response.statusCode === 200) resolve(Buffer.concat(chunks));
+      else reject(new Error(`the response has HTTP status ${response.statusCode}`));
+    });
+  });
+  asked.end();
+  return promise;
+}

@@ -1,0 +1,214 @@
+import type { JSONWebKeySet, JWTPayload, JWTVerifyGetKey } from 'jose';
+import { createLocalJWKSet, errors, jwtVerify } from 'jose';
+import type { RequiredClaims } from '../config/required-claims.ts';
+import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_WORD } from '../core/namespace.ts';
+import type { Clock } from '../std/clock.ts';
+import { HubError } from '../std/errors.ts';
+import type { Principal } from './policy/principal.ts';
+import { principal } from './policy/principal.ts';
+import { claimAt, unmetClaim } from './claims.ts';
+import { remoteKeys } from './jwks.ts';
+import type { LiveFileParts } from '../config/watched-file.ts';
+import { LiveFile } from '../config/watched-file.ts';
+
+/** An issuer of tokens, and the claims that it uses. */
+export interface IssuerOptions {
+  readonly source: 'jwt' | 'serviceaccount';
+  /** The configuration section of this issuer, for messages: `jwt`. */
+  readonly section: string;
+  /** The claim `iss` of its tokens. */
+  readonly issuer: string;
+  /** The accepted values for the claim `aud`. */
+  readonly audience: readonly string[];
+  /** Where its keys are published: a URL or the path of a file. */
+  readonly jwks: string;
+  /** For the URL: a PEM file with authorities, and a file with the bearer token to send. */
+  readonly caFile?: string | undefined;
+  readonly tokenFile?: string | undefined;
+  /** How far its clock may differ from ours, in milliseconds. */
+  readonly clockSkewMs: number;
+  /** Claims that its tokens must have, besides issuer and audience. */
+  readonly requiredClaims?: RequiredClaims;
+  /** The claims that contain the name and the groups. All claims are looked up with {@link claimAt}. */
+  readonly nameClaim: string;
+  readonly groupsClaim: string;
+  /**
+   * The claim that contains the namespace, if any. For service accounts, `true` makes each Kubernetes namespace a
+   * namespace of its own.
+   */
+  readonly namespaces: string | boolean;
+}
+
+/** The accepted signature algorithms: all common ones except symmetric keys and `none`. */
+const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA'];
+const SERVICE_ACCOUNT = 'system:serviceaccount:';
+
+/** Verifies the tokens of one issuer (RFC 7519, RFC 8725). */
+export class JwtIssuer {
+  readonly issuer: string;
+  private readonly options: IssuerOptions;
+  private readonly clock: Clock;
+  private readonly file: LiveFile<JWTVerifyGetKey> | undefined;
+  private readonly remote: JWTVerifyGetKey | undefined;
+
+  /** @throws HubError `invalid` if the file with the keys can't be read or is not accepted. */
+  constructor(options: IssuerOptions, parts: LiveFileParts) {
+    const { clock, logger } = parts;
+    const { jwks, section } = options;
+    this.issuer = options.issuer;
+    this.options = options;
+    this.clock = clock;
+    if (/^https?:\/\//i.test(jwks)) {
+      this.remote = remoteKeys({ ...options, clock, logger });
+    } else {
+      const what = `${section}.jwks: the file ${jwks}`;
+      this.file = new LiveFile({ path: jwks, what, ...parts, read: (text) => readKeys(text, what) });
+    }
+  }
+
+  /**
+   * Verifies a token and returns its holder.
+   *
+   * @throws HubError `unauthenticated`, explaining what is wrong with the token, or `unavailable` if the keys can't be
+   *   fetched.
+   */
+  async verify(token: string): Promise<Principal> {
+    try {
+      const payload = await this.payloadOf(token);
+      this.requireClaims(payload);
+      return this.principalOf(payload);
+    } catch (error) {
+      throw error instanceof HubError ? error : refusal(error, this.options.section);
+    }
+  }
+
+  private async payloadOf(token: string): Promise<JWTPayload> {
+    const { issuer, audience, clockSkewMs } = this.options;
+    const expected = {
+      issuer,
+      audience: [...audience],
+      algorithms: ALGORITHMS,
+      clockTolerance: clockSkewMs / 1000,
+      currentDate: new Date(this.clock.now()),
+      requiredClaims: ['exp'],
+    };
+    try {
+      return (await jwtVerify(token, this.remote ?? this.file!.value, expected)).payload;
+    } catch (error) {
+      if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error;
+      // The token does not name its key.
+      for await (const key of error) {
+        try {
+          return (await jwtVerify(token, key, expected)).payload;
+        } catch (mismatch) {
+          if (!(mismatch instanceof errors.JWSSignatureVerificationFailed)) throw mismatch;
+        }
+      }
+      throw new errors.JWSSignatureVerificationFailed();
+    }
+  }
+
+  /** Stops checking for new keys. */
+  close(): void {
+    this.file?.close();
+  }
+
+  private requireClaims(payload: JWTPayload): void {
+    const { requiredClaims = {}, section } = this.options;
+    const claim = unmetClaim(payload, requiredClaims);
+    if (claim === undefined) return;
+    throw new HubError(
+      'unauthenticated',
+      `the token's claim ${claim} is missing or has no accepted value (${section}.requiredClaims)`,
+    );
+  }
+
+  private principalOf(payload: JWTPayload): Principal {
+    const { source, nameClaim, groupsClaim, namespaces, clockSkewMs, section } = this.options;
+    const name = claimAt(payload, nameClaim);
+    if (typeof name !== 'string') {
+      throw new HubError(
+        'unauthenticated',
+        `the token has no claim ${nameClaim} that is a text (${section}.nameClaim); ask its issuer for one`,
+      );
+    }
+    const claimed = claimAt(payload, groupsClaim);
+    const groups = (Array.isArray(claimed) ? claimed : [claimed]).filter(
+      (group) => typeof group === 'string',
+    );
+    const expiresAt = (payload.exp ?? 0) * 1000 + clockSkewMs;
+    if (source === 'jwt') {
+      const said = typeof namespaces === 'string' ? claimAt(payload, namespaces) : undefined;
+      if (said !== undefined && typeof said !== 'string') {
+        throw new HubError(
+          'unauthenticated',
+          `the claim ${namespaces} of the token is no text (${section}.namespaceClaim)`,
+        );
+      }
+      return principal(source, name, { groups, namespace: namespaceCalled(said), expiresAt });
+    }
+    const [namespace = '', account, ...more] = name.slice(SERVICE_ACCOUNT.length).split(':');
+    if (!name.startsWith(SERVICE_ACCOUNT) || !account || more.length > 0) {
+      throw new HubError('unauthenticated', 'the token is not one of a Kubernetes service account');
+    }
+    return principal(source, `${namespace}/${account}`, {
+      groups: [`serviceaccounts:${namespace}`],
+      namespace: namespaces === true ? namespaceCalled(namespace) : DEFAULT_NAMESPACE,
+      expiresAt,
+    });
+  }
+}
+
+/** Converts a namespace from a claim, where the default one may be called `default`. */
+function namespaceCalled(text = ''): string {
+  return text === DEFAULT_NAMESPACE_WORD ? DEFAULT_NAMESPACE : text;
+}
+
+/** The issuer that a token names, which is not verified yet. Returns `undefined` if the token is not a JWT. */
+export function issuerOf(token: string): string | undefined {
+  const [header, payload, signature, ...more] = token.split('.');
+  if (!header || !payload || signature === undefined || more.length > 0) return undefined;
+  try {
+    const { iss } = JSON.parse(Buffer.from(payload, 'base64url').toString()) as { iss?: unknown };
+    return typeof iss === 'string' ? iss : '';
+  } catch {
+    return undefined;
+  }
+}
+
+function readKeys(text: string, what: string): JWTVerifyGetKey {
+  try {
+    return createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
+  } catch (cause) {
+    throw new HubError('invalid', `${what} is no JSON Web Key Set: {"keys": […]}`, { cause });
+  }
+}
+
+function refusal(error: unknown, section: string): HubError {
+  const because = (message: string): HubError => new HubError('unauthenticated', message, { cause: error });
+  if (error instanceof errors.JWTExpired)
+    return because('the token has expired; get a new one from its issuer');
+  if (error instanceof errors.JWTClaimValidationFailed) {
+    return because(
+      `the token is not for this broker: its claim ${error.claim} is not what ${section} asks for`,
+    );
+  }
+  if (error instanceof errors.JWKSNoMatchingKey) {
+    return because(`the token is signed with a key that is not among those of ${section}.jwks`);
+  }
+  if (error instanceof errors.JWTInvalid || error instanceof errors.JWSInvalid)
+    return because('the token is malformed');
+  if (error instanceof errors.JWSSignatureVerificationFailed)
+    return because('the signature of the token is wrong');
+  if (error instanceof errors.JOSEAlgNotAllowed || error instanceof errors.JOSENotSupported) {
+    return because('the token is signed in a way that is not accepted');
+  }
+  return new HubError(
+    'unavailable',
+    `the keys of ${section}.jwks can't be fetched at the moment; try again`,
+    {
+      retryAfterMs: 1000,
+      cause: error,
+    },
+  );
+}

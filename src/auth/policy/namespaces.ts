@@ -1,0 +1,144 @@
+import { z } from 'zod';
+import {
+  DEFAULT_NAMESPACE,
+  DEFAULT_NAMESPACE_WORD,
+  isNamespace,
+  NAMESPACE_ADVICE,
+} from '../../core/namespace.ts';
+import { HubError } from '../../std/errors.ts';
+import { Who } from './policy.ts';
+import type { Principal } from './principal.ts';
+
+const MAX_NAMESPACES = 10_000;
+const MAX_PATTERNS = 1000;
+const MAX_PATTERN = 512;
+/** Name of the entry for all namespaces that have none of their own. */
+const REST = '*';
+
+const most = z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).optional();
+
+const namespaceSchema = z.strictObject({
+  name: z
+    .string()
+    .refine(
+      (name) => isNamespace(name) || name === REST || name === DEFAULT_NAMESPACE_WORD,
+      NAMESPACE_ADVICE,
+    ),
+  who: z.array(z.string().min(1).max(MAX_PATTERN)).max(MAX_PATTERNS).default([]),
+  weight: z.number().int().min(1).max(1000).default(1),
+  limits: z
+    .strictObject({ agents: most, sessions: most, queued: most, queuedBytes: most, tasksPerSecond: most })
+    .default({}),
+});
+
+const documentSchema = z.strictObject({ namespaces: z.array(namespaceSchema).max(MAX_NAMESPACES) });
+
+/** Limits of a namespace; `Infinity`: none of its own. */
+export interface NamespaceLimits {
+  readonly agents: number;
+  readonly sessions: number;
+  /** Tasks, results and dead letters in its mailboxes. */
+  readonly queued: number;
+  readonly queuedBytes: number;
+  readonly tasksPerSecond: number;
+}
+
+/** Settings of a namespace. */
+export interface NamespaceTerms {
+  /** Its share of a busy broker, relative to other namespaces. */
+  readonly weight: number;
+  readonly limits: NamespaceLimits;
+  /** Whether it has any limit. */
+  readonly limited: boolean;
+}
+
+const UNLIMITED: NamespaceLimits = {
+  agents: Infinity,
+  sessions: Infinity,
+  queued: Infinity,
+  queuedBytes: Infinity,
+  tasksPerSecond: Infinity,
+};
+const NO_TERMS: NamespaceTerms = { weight: 1, limits: UNLIMITED, limited: false };
+
+/** Knows which principal belongs to which namespace, and the limits of each namespace. */
+export class Namespaces {
+  /** For a broker without configured namespaces. */
+  static readonly none = new Namespaces([]);
+  private readonly members: readonly { readonly namespace: string; readonly who: Who }[];
+  private readonly terms: ReadonlyMap<string, NamespaceTerms>;
+  /** Cache of {@link of}, because the same principals are looked up again and again. */
+  private readonly known = new WeakMap<object, string>();
+
+  private constructor(entries: z.output<typeof documentSchema>['namespaces']) {
+    this.members = entries
+      .filter(({ who }) => who.length > 0)
+      .map(({ name, who }) => ({ namespace: idOf(name), who: new Who(who) }));
+    this.terms = new Map(
+      entries.map(({ name, weight, limits }) => [
+        idOf(name),
+        {
+          weight,
+          limits: { ...UNLIMITED, ...defined(limits) },
+          limited: Object.keys(defined(limits)).length > 0,
+        },
+      ]),
+    );
+  }
+
+  /**
+   * Reads the namespaces from a parsed document.
+   *
+   * @param source name in error messages
+   * @throws HubError `invalid`, listing every mistake with its place.
+   */
+  static read(document: unknown, source: string): Namespaces {
+    const result = documentSchema.safeParse(document ?? {});
+    const faults = result.success
+      ? faultsOf(result.data.namespaces)
+      : result.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
+    if (result.success && faults.length === 0) return new Namespaces(result.data.namespaces);
+    throw new HubError('invalid', `${source} does not say namespaces: ${faults.join('; ')}`);
+  }
+
+  /** Whether no namespaces are configured. */
+  get empty(): boolean {
+    return this.terms.size === 0;
+  }
+
+  /** The namespace of a principal: that of the first entry that names it, or else the default one. */
+  of(principal: Pick<Principal, 'name' | 'groups'>): string {
+    if (this.members.length === 0) return DEFAULT_NAMESPACE;
+    let namespace = this.known.get(principal);
+    if (namespace === undefined) {
+      namespace = this.members.find(({ who }) => who.has(principal))?.namespace ?? DEFAULT_NAMESPACE;
+      this.known.set(principal, namespace);
+    }
+    return namespace;
+  }
+
+  /** The settings of a namespace, or those for all without an entry. */
+  termsOf(namespace: string): NamespaceTerms {
+    const own = this.terms.get(namespace);
+    if (own) return own;
+    // The entry `*` is for other namespaces, and does not apply to the default one.
+    return (namespace === DEFAULT_NAMESPACE ? undefined : this.terms.get(REST)) ?? NO_TERMS;
+  }
+}
+
+function faultsOf(entries: z.output<typeof documentSchema>['namespaces']): string[] {
+  const seen = new Set<string>();
+  return entries.flatMap(({ name, who }) => {
+    if (seen.has(name)) return [`${name} is there twice`];
+    seen.add(name);
+    return name === REST && who.length > 0 ? ['* is no namespace that somebody could be in'] : [];
+  });
+}
+
+function idOf(name: string): string {
+  return name === DEFAULT_NAMESPACE_WORD ? DEFAULT_NAMESPACE : name;
+}
+
+function defined<T extends object>(limits: T): Partial<NamespaceLimits> {
+  return Object.fromEntries(Object.entries(limits).filter(([, value]) => value !== undefined));
+}

@@ -1,0 +1,84 @@
+import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_ADVICE } from '../../core/namespace.ts';
+import { HubError } from '../../std/errors.ts';
+
+/** Agents publish, work and listen; administrators may do everything. */
+export type Role = 'agent' | 'admin';
+
+/**
+ * How a caller has authenticated. This is also the prefix of its name, so that names from different sources can't
+ * collide.
+ */
+export type Source = 'token' | 'jwt' | 'serviceaccount' | 'cert' | 'loopback' | 'anonymous';
+
+/** The authenticated identity of a caller. */
+export interface Principal {
+  /** `token:planner`, `jwt:alice@example.org`, `serviceaccount:default/worker`, `cert:agent-7`, `loopback`, `anonymous`. */
+  readonly name: string;
+  readonly source: Source;
+  /** Namespace according to its credentials. '': the default one, unless the configuration says otherwise. */
+  readonly namespace: string;
+  /** Groups, which rules can name instead of the principal. */
+  readonly groups: readonly string[];
+  /** Decides what it may do if there is no policy. */
+  readonly role: Role;
+  /** When its credentials expire, in Unix milliseconds; `Infinity`: never. */
+  readonly expiresAt: number;
+  /** Hash of its static token, if it used one. */
+  readonly token?: string | undefined;
+}
+
+const MAX_NAME = 512;
+
+/**
+ * Creates the principal for valid credentials.
+ *
+ * @throws HubError `unauthenticated` if the name, a group or the namespace is not valid.
+ */
+export function principal(
+  source: Exclude<Source, 'loopback' | 'anonymous'>,
+  name: string,
+  {
+    groups = [],
+    role = 'agent',
+    namespace = DEFAULT_NAMESPACE,
+    expiresAt = Infinity,
+    token,
+  }: Partial<Omit<Principal, 'name' | 'source'>> = {},
+): Principal {
+  for (const text of [name, ...groups]) {
+    if (text !== '' && text.length <= MAX_NAME && !/\p{Cc}/u.test(text)) continue;
+    throw new HubError(
+      'unauthenticated',
+      `the name or a group in the ${source} is not accepted; it must have 1 to ${MAX_NAME} characters, none of them a control character`,
+    );
+  }
+  if (namespace !== DEFAULT_NAMESPACE && !isNamespace(namespace)) {
+    throw new HubError(
+      'unauthenticated',
+      `the namespace in the ${source} is not accepted; ${NAMESPACE_ADVICE}`,
+    );
+  }
+  return { name: `${source}:${name}`, source, namespace, groups, role, expiresAt, token };
+}
+
+/** The principal of callers from this machine without credentials. */
+export function loopback(role: Role): Principal {
+  return {
+    name: 'loopback',
+    source: 'loopback',
+    namespace: DEFAULT_NAMESPACE,
+    groups: [],
+    role,
+    expiresAt: Infinity,
+  };
+}
+
+/** The principal of other callers without credentials. */
+export const ANONYMOUS: Principal = {
+  name: 'anonymous',
+  source: 'anonymous',
+  namespace: DEFAULT_NAMESPACE,
+  groups: [],
+  role: 'agent',
+  expiresAt: Infinity,
+};

@@ -1,0 +1,211 @@
+import { create, fromBinary } from '@bufbuild/protobuf';
+import type { Atlas } from '../../core/placement/shard-map.ts';
+import type { IdKey } from '../../std/hash/id-hash.ts';
+import { hashId } from '../../std/hash/id-hash.ts';
+import {
+  bareName,
+  checkQualified,
+  DEFAULT_NAMESPACE,
+  isBroadcast,
+  isIn,
+  isNamespace,
+  namespaceOf,
+} from '../../core/namespace.ts';
+import { checkName, deadMailbox, keptMailbox, livingMailbox, replyMailbox } from '../../core/mailbox-name.ts';
+import type { Death, DeathReason, ShardState } from '../../core/shard/state.ts';
+import { DEATHS } from '../../core/shard/state.ts';
+import { Flag, Kind } from '../../core/shard/task-table.ts';
+import { checkRepeat } from '../../core/cron.ts';
+import { HubError } from '../../std/errors.ts';
+import type { EntryHead } from '../../wire/records/entry.ts';
+import { encodeEntry, entryBody, entryHash, resultHead, sessionWords } from '../../wire/records/entry.ts';
+import { TextCache } from '../../wire/codec/text-cache.ts';
+import { checkAddress, LAST_MS, rehashed, taskHash, TaskScan } from '../../wire/native/task-scan.ts';
+import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { ImportedTaskSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { readFailure, writeFailure } from '../../wire/records/failure-text.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import { movedEntry } from '../../wire/records/moved-entry.ts';
+import { originOf } from '../owner/task-fields.ts';
+
+const DEAD = deadMailbox('');
+const REPLY = replyMailbox('');
+const SESSION = /^([0-9a-f]{16})?$/;
+
+/** What the log gets for something from another cluster. */
+export interface Arriving {
+  readonly mailbox: string;
+  readonly type: string;
+  readonly entry: Uint8Array;
+}
+
+/** The task, dead letter or result in this slot, as it is sent to another cluster. `generation` is that of its log. */
+export function packed(state: ShardState, slot: number, generation: string): ImportedTask {
+  const { tasks, batches, mailboxes, deaths } = state;
+  const record = batches.bytes(tasks.batch[slot]!);
+  const offset = tasks.offset[slot]!;
+  const value = entryBody(record, offset);
+  const isResult = tasks.kind[slot] === Kind.result;
+  const flags = tasks.flags[slot]!;
+  const name = mailboxes.name(tasks.mailbox[slot]!);
+  const death = deaths.get(slot);
+  const failure = readFailure(death?.error ?? '');
+  return create(ImportedTaskSchema, {
+    content: { case: isResult ? 'result' : 'task', value },
+    mailbox: livingMailbox(name),
+    resultId: isResult ? `${generation}/${entryHash(record, offset).join('-')}` : '',
+    sessionId: flags & Flag.shared ? '' : originOf(state, slot),
+    attempts: tasks.attempts[slot]!,
+    acceptedAtMs: milliseconds(tasks.accepted[slot]!),
+    notBeforeMs: milliseconds(tasks.notBefore[slot]!),
+    deadlineMs: flags & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
+    deadReason: death?.reason ?? '',
+    deadError: failure.error,
+    deadExecutor: failure.executor,
+    deadStack: failure.stack,
+    deadAtMs: milliseconds(death?.at ?? 0),
+  });
+}
+
+/** Converts what comes from another cluster into entries for the log of this one. */
+export class Unpacker {
+  private readonly key: IdKey;
+  private readonly atlas: Atlas;
+  private readonly scan: TaskScan;
+
+  /** @param key the log's key for id hashes */
+  constructor(key: IdKey, atlas: Atlas) {
+    this.key = key;
+    this.atlas = atlas;
+    this.scan = new TaskScan(key, new TextCache(1024), true);
+  }
+
+  /** @throws HubError `invalid` for what no broker can have {@link packed} */
+  unpack(task: ImportedTask): Arriving {
+    const { content, mailbox, sessionId } = task;
+    checkQualified(mailbox, 'mailbox');
+    const namespace = namespaceOf(mailbox);
+    if (namespace !== DEFAULT_NAMESPACE && !isNamespace(namespace))
+      throw bad('mailbox', 'must say a namespace, or none');
+    checkTime(task.acceptedAtMs, 'accepted_at_ms');
+    checkTime(task.notBeforeMs, 'not_before_ms');
+    checkTime(task.deadlineMs, 'deadline_ms');
+    checkTime(task.deadAtMs, 'dead_at_ms');
+    if (!SESSION.test(sessionId)) throw bad('session_id', 'must have 16 hexadecimal digits');
+    if (task.attempts > 255) throw bad('attempts', 'must be at most 255');
+    if (content.case === 'task') return this.task(task, content.value);
+    if (content.case === 'result')
+      return task.deadReason === '' ? this.result(task, content.value) : this.kept(task, content.value);
+    throw bad('task', 'must not be missing');
+  }
+
+  private task(task: ImportedTask, body: Uint8Array): Arriving {
+    const { scan, atlas } = this;
+    scan.read(body, 0, body.length);
+    const { head, type } = scan;
+    if (scan.idStart === scan.idEnd) throw bad('task.id', 'must not be empty');
+    const namespace = namespaceOf(task.mailbox);
+    if (!isIn(namespace, scan.mailbox) || (scan.requester !== '' && !isIn(namespace, scan.requester)))
+      throw bad('task', 'must name nobody of another namespace than its mailbox');
+    const isCopy = isBroadcast(scan.mailbox);
+    const named = isCopy ? task.mailbox : scan.mailbox;
+    if (isBroadcast(named) || named.startsWith(DEAD) || named.startsWith(REPLY))
+      throw bad('mailbox', 'must be that of an agent or a capability');
+    const mailbox = atlas.laneOf(named, head.hash[1]!);
+    const hash = Uint32Array.from(head.hash);
+    hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
+    const words = sessionWords(task.sessionId);
+    head.originHigh = words.high;
+    head.originLow = words.low;
+    if (isCopy) head.flags |= Flag.once;
+    const death = deathOf(task);
+    if (head.kind === Kind.schedule) checkRepeat(scan.repeat, Number(task.acceptedAtMs), 'task.repeat');
+    const kind = head.kind === Kind.schedule ? head.kind : Kind.task;
+    const entry = entryOf(task, kind, head, hash, death, body);
+    return { mailbox: death ? DEAD + mailbox : mailbox, type, entry };
+  }
+
+  private result(task: ImportedTask, body: Uint8Array): Arriving {
+    const { mailbox, resultId } = task;
+    if (!mailbox.startsWith(REPLY)) throw bad('mailbox', 'must be one of results');
+    if (resultId === '') throw bad('result_id', 'must not be empty');
+    const hash = new Uint32Array(4);
+    const name = Buffer.from(resultId);
+    hashId(name, 0, name.length, this.key, hash);
+    const entry = entryOf(task, Kind.result, resultHead(hash), hash, undefined, body);
+    return { mailbox, type: readResult(body).type, entry };
+  }
+
+  /** A result in the place of its task. */
+  private kept(task: ImportedTask, body: Uint8Array): Arriving {
+    const { to, taskId, type } = readResult(body);
+    checkAddress(bareName(to), 'result.to');
+    if (isBroadcast(to) || !isIn(namespaceOf(task.mailbox), to))
+      throw bad('result.to', 'must be an agent or a capability in the namespace of its mailbox');
+    const hash = new Uint32Array(4);
+    taskHash(this.key, to, taskId, hash);
+    const mailbox = this.atlas.laneOf(to, hash[1]!);
+    hash[0] = rehashed(hash[0]!, to, mailbox);
+    const entry = entryOf(task, Kind.result, resultHead(hash), hash, deathOf(task), body);
+    return { mailbox: keptMailbox(mailbox), type, entry };
+  }
+}
+
+function entryOf(
+  task: ImportedTask,
+  kind: number,
+  head: EntryHead,
+  hash: Uint32Array,
+  death: Death | undefined,
+  body: Uint8Array,
+): Buffer {
+  const deadline = Number(task.deadlineMs);
+  const moved = {
+    kind,
+    flags: head.flags | (deadline > 0 ? Flag.deadline : 0),
+    priority: head.priority,
+    attempts: task.attempts,
+    // Leases of the other cluster are worth nothing here.
+    deliveries: 0,
+    accepted: Number(task.acceptedAtMs),
+    notBefore: Number(task.notBeforeMs),
+    deadline,
+    death,
+  };
+  return movedEntry(moved, hash, encodeEntry(head, body));
+}
+
+function deathOf({
+  deadReason,
+  deadError,
+  deadExecutor,
+  deadStack,
+  deadAtMs,
+}: ImportedTask): Death | undefined {
+  if (deadReason === '') return undefined;
+  const reason = deadReason as DeathReason;
+  if (!DEATHS.includes(reason)) throw bad('dead_reason', `must be one of ${DEATHS.join(', ')}`);
+  const error = writeFailure({ error: deadError, executor: deadExecutor, stack: deadStack });
+  return { reason, error, at: Number(deadAtMs) };
+}
+
+function readResult(body: Uint8Array): Result {
+  let result: Result;
+  try {
+    result = fromBinary(ResultSchema, body);
+  } catch (cause) {
+    throw new HubError('invalid', 'result: is no agenthub.v1.Result', { field: 'result', cause });
+  }
+  if (result.type !== '') checkName(result.type, 'result.type');
+  return result;
+}
+
+function checkTime(time: bigint, field: string): void {
+  if (time < 0n || time > LAST_MS) throw bad(field, 'must be Unix milliseconds');
+}
+
+function bad(field: string, what: string): HubError {
+  return new HubError('invalid', `${field}: ${what}`, { field });
+}

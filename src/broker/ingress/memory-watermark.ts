@@ -1,0 +1,78 @@
+import type { Cluster } from '../../cluster/cluster.ts';
+import type { HubError } from '../../std/errors.ts';
+import { limitReached } from '../../std/errors.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { Owner } from '../owner/owner.ts';
+
+/** Time between two checks of the memory, in milliseconds. A flood of tasks can fill 100 MB per second. */
+const LOOK_MS = 100;
+/** Time between two garbage collections while the mark is exceeded, in milliseconds. */
+const COLLECT_MS = 5000;
+/** Memory that a queued task takes beside its record, in bytes. */
+const TASK_BYTES = 200;
+
+/** Options of {@link MemoryMark}. */
+export interface MemoryMarkOptions {
+  readonly clock: Clock;
+  readonly cluster: Cluster;
+  readonly owners: () => readonly Owner[];
+  /** Returns how much memory the process uses, including garbage, in bytes. */
+  readonly memory: () => number;
+  /** Collects garbage at once. */
+  readonly collect: () => void;
+  /** `limits.memoryHighWaterBytes` */
+  readonly mark: number;
+}
+
+/**
+ * The amount of memory above which a broker accepts no more tasks.
+ *
+ * It includes a reserve for the case that another broker dies. As all brokers hold about the same, each survivor would
+ * get its share of as much as this one holds. Without the reserve, full brokers would fail one after the other.
+ */
+export class MemoryMark {
+  /** Bytes in use, plus the reserve. */
+  needed: number;
+  private readonly options: MemoryMarkOptions;
+  private lookedAt = -Infinity;
+  private collectedAt = -Infinity;
+
+  constructor(options: MemoryMarkOptions) {
+    this.options = options;
+    this.needed = options.memory();
+  }
+
+  /** Checks the memory, if it is time. */
+  look(): void {
+    const { clock, memory, collect } = this.options;
+    const now = clock.now();
+    // The clock may have been set back.
+    if (Math.abs(now - this.lookedAt) < LOOK_MS) return;
+    this.lookedAt = now;
+    this.needed = memory() + this.reserve();
+    if (this.needed <= this.options.mark || Math.abs(now - this.collectedAt) < COLLECT_MS) return;
+    this.collectedAt = now;
+    collect();
+  }
+
+  /** The error if no tasks are accepted now. */
+  exceeded(): HubError | undefined {
+    const { mark } = this.options;
+    if (this.needed <= mark) return undefined;
+    return limitReached(
+      'limits.memoryHighWaterBytes',
+      `the broker needs more than ${mark} bytes of memory; add workers, read the results that wait, or add memory`,
+      1000,
+    );
+  }
+
+  private reserve(): number {
+    const { cluster, owners } = this.options;
+    const pool = cluster.members().find(({ id }) => id === cluster.self)?.pool;
+    const others = cluster.members().filter((member) => member.id !== cluster.self && member.pool === pool);
+    if (others.length === 0) return 0;
+    let held = 0;
+    for (const { state } of owners()) held += state.batches.retainedBytes + state.tasks.count * TASK_BYTES;
+    return Math.ceil(held / others.length);
+  }
+}

@@ -1,0 +1,193 @@
+import type { Span, Spans } from '../../obs/spans.ts';
+import type { Clock } from '../../std/clock.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { Ranges } from '../../wire/native/client-frame.ts';
+import { TextCache } from '../../wire/codec/text-cache.ts';
+import type { TraceContext, TracedTask } from '../../wire/native/trace-context.ts';
+import {
+  mayBeKept,
+  mayNameSpans,
+  SpanNames,
+  traceContextOf,
+  TracedTaskReader,
+  TRACEPARENT,
+  TRACESTATE,
+  writeContext,
+} from '../../wire/native/trace-context.ts';
+import type { Carried, Ingress, Publication } from './ingress.ts';
+import { Ticket } from './batch-ack.ts';
+
+/** Where tasks are published: an {@link Ingress}, or one with traces. */
+export type Intake = Pick<Ingress, 'publish'>;
+
+/** A delivery of a task to a worker. */
+export interface HandOut {
+  readonly shard: number;
+  readonly session: string;
+  readonly attempt: number;
+  readonly acceptedMs: number;
+}
+
+/** Options of {@link TaskTraces}. */
+export interface TaskTracesOptions {
+  readonly spans: Spans;
+  readonly clock: Clock;
+  /** The id of this broker. */
+  readonly broker: string;
+  /** For how many task types spans have their own names. */
+  readonly taskTypes: number;
+  /** The maximum size of a task, in bytes. No headers are added to a task that would exceed it. */
+  readonly taskBytes: number;
+}
+
+/** The maximum size of the headers that name a span, in bytes. */
+const CONTEXT_BYTES = 1024;
+/**
+ * The headers for a task whose trace is not kept, so that its worker does not keep it either. They name a span that
+ * does not exist, the same for all tasks.
+ */
+const NOT_KEPT = headersOf({ traceId: 'f'.repeat(32), spanId: 'f'.repeat(16), sampled: false, state: '' });
+
+/**
+ * Creates the spans of a broker. Each task in a kept trace has two: its acceptance, until the log has it, and its
+ * delivery, from then until a worker was chosen, which may happen at another broker.
+ *
+ * Publishers name the parent span in the headers of a task or, for single calls, in the gRPC metadata. If a task has no
+ * such headers, the acceptance is the publish span, and its name is added to the headers, so that the worker can
+ * continue the trace.
+ */
+export class TaskTraces {
+  private readonly options: TaskTracesOptions;
+  private readonly names: SpanNames;
+  private readonly reader = new TracedTaskReader(new TextCache(1024));
+  private readonly writer = new ByteWriter();
+
+  constructor(options: TaskTracesOptions) {
+    this.options = options;
+    this.names = new SpanNames(options.taskTypes);
+  }
+
+  /** Adds traces to an ingress. */
+  over(ingress: Intake): Intake {
+    return { publish: (bytes, tasks, publication) => this.publish(ingress, bytes, tasks, publication) };
+  }
+
+  /** A task was delivered to a worker. It is in `bytes[start, end)`. */
+  delivered(bytes: Uint8Array, start: number, end: number, handOut: HandOut): void {
+    if (!mayBeKept(bytes, start, end)) return;
+    const { spans, clock, broker } = this.options;
+    const task = this.reader.read(bytes, start, end);
+    if (!task.context?.sampled) return;
+    const { shard, session, attempt, acceptedMs } = handOut;
+    const now = clock.now();
+    spans
+      .start({
+        name: this.names.of('deliver', task.type),
+        kind: 'internal',
+        parent: task.context,
+        // The clock of the broker that accepted the task may be ahead.
+        startMs: Math.min(acceptedMs, now),
+        attributes: {
+          ...about(task, 'deliver'),
+          'agenthub.broker.id': broker,
+          'agenthub.shard': shard,
+          'agenthub.session.id': session,
+          'agenthub.attempt': attempt,
+        },
+      })
+      .end(now);
+  }
+
+  private publish(ingress: Intake, bytes: Uint8Array, tasks: Ranges, publication: Publication): void {
+    const { spans, clock, taskBytes } = this.options;
+    // `tasks` is empty again when the outcomes come.
+    const { count } = tasks;
+    const caller = publication.carried && callerOf(publication.carried);
+    const named =
+      caller !== undefined || (count > 0 && mayNameSpans(bytes, tasks.start(0), tasks.end(count - 1)));
+    const kept = Array.from({ length: count }, () => named || spans.keeps());
+    const mostBytes = taskBytes - CONTEXT_BYTES;
+    const began: (Span | undefined)[] = [];
+    const places = new Ranges();
+    const { writer } = this;
+    for (let index = 0; index < count; index++) {
+      const [start, end] = [tasks.start(index), tasks.end(index)];
+      const from = writer.length;
+      const span = kept[index] === true ? this.begin(bytes, start, end, caller) : undefined;
+      if (span !== undefined) began[index] = span.span;
+      writer.bytes(bytes, start, end);
+      if (end - start <= mostBytes) {
+        if (kept[index] === false) writer.bytes(NOT_KEPT);
+        else if (span?.named === false) writeContext(writer, span.span.context);
+      }
+      places.add(from, writer.length);
+    }
+    const { ticket } = publication;
+    const traced = new Ticket(count, ({ refused }) => {
+      const now = clock.now();
+      for (const { index, error } of refused) {
+        began[index]?.end(now, error.message);
+        began[index] = undefined;
+        ticket.refuse(index, error);
+      }
+      for (const span of began) span?.end(now);
+      if (count > refused.length) ticket.done(count - refused.length);
+    });
+    ingress.publish(writer.take(), places, { ...publication, ticket: traced });
+  }
+
+  /**
+   * Starts the span of an acceptance. Also returns whether the task already names one. `undefined` if the task can't be
+   * read.
+   */
+  private begin(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    caller: TraceContext | undefined,
+  ): { readonly span: Span; readonly named: boolean } | undefined {
+    const { spans, clock, broker } = this.options;
+    let task: TracedTask;
+    try {
+      task = this.reader.read(bytes, start, end);
+    } catch {
+      // The ingress will report what is wrong with it.
+      return undefined;
+    }
+    const named = task.context !== undefined;
+    const operation = named ? 'accept' : 'publish';
+    const span = spans.start({
+      name: this.names.of(operation, task.type),
+      kind: named ? 'server' : 'producer',
+      parent: task.context ?? caller,
+      startMs: clock.now(),
+      attributes: { ...about(task, operation), 'agenthub.broker.id': broker },
+    });
+    return { span, named };
+  }
+}
+
+/** https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/ */
+function about({ id, to, type }: TracedTask, operation: string): Record<string, string> {
+  return {
+    'messaging.system': 'agenthub',
+    'messaging.operation.name': operation,
+    ...(operation === 'deliver' ? {} : { 'messaging.operation.type': 'send' }),
+    'messaging.destination.name': to,
+    'agenthub.task.type': type,
+    ...(id === '' ? {} : { 'messaging.message.id': id }),
+  };
+}
+
+function headersOf(context: TraceContext): Uint8Array {
+  const writer = new ByteWriter();
+  writeContext(writer, context);
+  return writer.take();
+}
+
+function callerOf(carried: Carried): TraceContext | undefined {
+  const [parent] = carried.get(TRACEPARENT);
+  if (typeof parent !== 'string') return undefined;
+  const state = carried.get(TRACESTATE).filter((part) => typeof part === 'string');
+  return traceContextOf(parent, state.join(','));
+}

@@ -1,0 +1,144 @@
+import type { TaskTable } from '../../core/shard/task-table.ts';
+import { NONE } from '../../core/shard/task-table.ts';
+import type { Consumer } from './consumer.ts';
+import type { Decisions } from './uncommitted.ts';
+
+/** The attachments of one session in a shard. */
+interface Attached {
+  readonly consumers: Set<Consumer>;
+  /** Whether they list their leases, see `Consumer.slots`. */
+  listed: boolean;
+}
+
+/** The leases that one session holds in one mailbox, and that count in no window. */
+interface Loose {
+  readonly key: string;
+  readonly slots: Set<number>;
+  /** The agent of the last worker that had no room for them. */
+  agent: string;
+}
+
+/** Options of {@link Windows}. */
+export interface WindowsOptions {
+  readonly tasks: TaskTable;
+  readonly decisions: Decisions;
+  /** Slots of the tasks that the session holds. */
+  readonly heldBy: (session: string) => readonly number[];
+  /** The attachment in whose window the lease counts. */
+  readonly consumer: (slot: number) => Consumer | undefined;
+}
+
+/**
+ * Knows the attachments of each session, and in whose window each lease counts.
+ *
+ * That is the one through which it came. If that is gone, or was at a former owner, the lease is loose. A worker fills its
+ * window with the loose leases of its session and mailbox before it gets anything new. A session may have thousands of
+ * busy workers that all come or go at once, so none of this looks at all of them, or at all leases, for each.
+ */
+export class Windows {
+  private readonly options: WindowsOptions;
+  private readonly sessions = new Map<string, Attached>();
+  /** By {@link keyOf} their session and mailbox, and by slot. */
+  private readonly loose = new Map<string, Loose>();
+  private readonly looseBySlot = new Map<number, Loose>();
+
+  constructor(options: WindowsOptions) {
+    this.options = options;
+  }
+
+  /** The attachments of a session. */
+  of(session: string): Iterable<Consumer> {
+    return this.sessions.get(session)?.consumers ?? [];
+  }
+
+  /** Adds an attachment to its session, and fills its window. */
+  attach(consumer: Consumer): void {
+    let attached = this.sessions.get(consumer.session);
+    if (!attached) this.sessions.set(consumer.session, (attached = { consumers: new Set(), listed: false }));
+    attached.consumers.add(consumer);
+    if (attached.listed) consumer.slots = new Set();
+    this.fill(consumer);
+  }
+
+  /** Removes an attachment. Returns the slots of its leases, which are loose now; `undefined` if it was not there. */
+  detach(consumer: Consumer): readonly number[] | undefined {
+    const { session } = consumer;
+    const attached = this.sessions.get(session);
+    if (!attached?.consumers.has(consumer)) return undefined;
+    if (consumer.inFlight > 0 && !attached.listed) this.list(session, attached);
+    attached.consumers.delete(consumer);
+    if (attached.consumers.size === 0) this.sessions.delete(session);
+    const slots = [...(consumer.slots ?? [])].filter((slot) => this.options.consumer(slot) === consumer);
+    for (const slot of slots) {
+      this.uncount(slot, consumer);
+      consumer.inFlight--;
+      this.loosen(slot, session);
+    }
+    return slots;
+  }
+
+  /** Counts a lease in the window of the worker. */
+  count(slot: number, worker: Consumer): void {
+    this.options.decisions.holder[slot] = worker.id;
+    worker.slots?.add(slot);
+    worker.inFlight++;
+  }
+
+  /** The lease is no longer the worker's. The caller gives it the credit back. */
+  uncount(slot: number, worker: Consumer): void {
+    this.options.decisions.holder[slot] = NONE;
+    worker.slots?.delete(slot);
+  }
+
+  /** Notes a lease of the session that came through none of its attachments. */
+  loosen(slot: number, session: string): void {
+    const key = keyOf(session, this.options.tasks.mailbox[slot]!);
+    let loose = this.loose.get(key);
+    if (!loose) this.loose.set(key, (loose = { key, slots: new Set(), agent: '' }));
+    loose.slots.add(slot);
+    this.looseBySlot.set(slot, loose);
+  }
+
+  /** The lease is not loose any more, if it was. */
+  forget(slot: number): void {
+    const loose = this.looseBySlot.size > 0 ? this.looseBySlot.get(slot) : undefined;
+    if (!loose) return;
+    this.looseBySlot.delete(slot);
+    loose.slots.delete(slot);
+    if (loose.slots.size === 0) this.loose.delete(loose.key);
+  }
+
+  /** The agent that presumably works on a loose lease, or ''. */
+  agentOf(slot: number): string {
+    return this.looseBySlot.get(slot)?.agent ?? '';
+  }
+
+  /** Counts loose leases in the window of an attachment, as far as there is room. Returns false if they have filled it. */
+  fill(consumer: Consumer): boolean {
+    if (this.loose.size === 0 || consumer.listener) return true;
+    this.fillFromMailbox(consumer);
+    if (consumer.twin) this.fillFromMailbox(consumer.twin);
+    return consumer.free > 0;
+  }
+
+  private fillFromMailbox(worker: Consumer): void {
+    const loose = this.loose.get(keyOf(worker.session, worker.mailbox));
+    if (!loose || !this.sessions.get(worker.session)?.consumers.has(worker)) return;
+    loose.agent = worker.spec.agent;
+    for (const slot of loose.slots) {
+      if (worker.free === 0) return;
+      this.forget(slot);
+      this.count(slot, worker);
+    }
+  }
+
+  private list(session: string, attached: Attached): void {
+    attached.listed = true;
+    for (const consumer of attached.consumers) consumer.slots = new Set();
+    for (const slot of this.options.heldBy(session)) this.options.consumer(slot)?.slots?.add(slot);
+  }
+}
+
+function keyOf(session: string, mailbox: number): string {
+  return `${session} ${mailbox}`;
+}

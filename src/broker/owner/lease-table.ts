@@ -1,0 +1,461 @@
+import type { ReadyQueues } from '../../core/shard/ready-queues.ts';
+import type { ShardState } from '../../core/shard/state.ts';
+import type { Subscriptions } from '../../core/shard/subscription.ts';
+import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
+import { HubError } from '../../std/errors.ts';
+import type { LeaseName } from '../../wire/native/lease.ts';
+import { SUSPECT_SLOT } from '../../wire/native/lease.ts';
+import type { Agenda } from './task-timers.ts';
+import type { Consumer, Sink } from './consumer.ts';
+import { factsOf } from './task-fields.ts';
+import type { Decisions } from './uncommitted.ts';
+import { Decided } from './uncommitted.ts';
+import type { Journal } from './journal.ts';
+import type { DecidedLease } from './pending-leases.ts';
+import type { Trials } from './poison-detector.ts';
+import { Windows } from './credit-windows.ts';
+
+/** A lease with the sink of its holder, and the number of the attachment that it came through; 0: none. */
+export interface HeldLease extends LeaseName {
+  readonly sink: Sink;
+  readonly attachment: number;
+}
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+
+/** Numbers of deliveries, by the orders of their tasks. */
+export type Deliveries = ReadonlyMap<number, number>;
+
+/** Options of {@link Holders}. */
+export interface HoldersOptions {
+  readonly shard: number;
+  readonly state: ShardState;
+  /** Contains the tasks that nobody holds. */
+  readonly ready: ReadyQueues;
+  readonly agenda: Agenda;
+  readonly subscriptions: Subscriptions<Consumer>;
+  readonly decisions: Decisions;
+  readonly journal: Journal;
+  readonly trials: Trials;
+  /** How long a session may hold a task that sets no limit itself, in milliseconds; 0: for ever. */
+  readonly maxRunMs: number;
+  /** Called when a session keeps a task that it has, and that was in its mailbox according to the log. */
+  readonly retaken: (slot: number) => void;
+  /** Called when the holder of a task is told to stop, before the task is let go. */
+  readonly aborted: (slot: number) => void;
+  /** Called when the attachment holds one task less, and may get another one. */
+  readonly freed: (consumer: Consumer) => void;
+  /** Called when a task was let go. Others in its mailbox may have waited for that. */
+  readonly ended: (slot: number) => void;
+}
+
+/** Knows who holds which task of a shard, from the log and from decisions that are not in it yet. */
+export class Holders {
+  /** The epoch of new leases. */
+  epoch = 0;
+  readonly windows: Windows;
+  private readonly options: HoldersOptions;
+  private readonly state: ShardState;
+  private readonly subscriptions: Subscriptions<Consumer>;
+  private readonly decisions: Decisions;
+  private readonly lease: Mutable<LeaseName>;
+  /** Sinks of holders, by slot, if the attachment that the task came through was removed, or was at a former owner. */
+  private readonly detached = new Map<number, Sink>();
+  /** The agents for which these holders work, as far as that is known. */
+  private readonly executors = new Map<number, string>();
+  /** By which epoch and slot their holders know leases from former epochs. */
+  private readonly tokens = new Map<number, { readonly epoch: number; readonly slot: number }>();
+  /** Slots of tasks whose holders were lost and have come back, so that the log has their deliveries already. */
+  private readonly resumed = new Set<number>();
+  /** Slots of tasks that are about to return to their mailboxes according to the log, and then to leave them again. */
+  private readonly stayed = new Set<number>();
+
+  constructor(options: HoldersOptions) {
+    this.options = options;
+    this.state = options.state;
+    this.subscriptions = options.subscriptions;
+    this.decisions = options.decisions;
+    this.windows = new Windows({
+      tasks: options.state.tasks,
+      decisions: options.decisions,
+      heldBy: (session) => this.heldBy(session),
+      consumer: (slot) => this.consumer(slot),
+    });
+    this.lease = { shard: options.shard, order: 0, tag: 0, delivery: 0, epoch: 0, slot: 0 };
+  }
+
+  /** Gives the task to the worker. Returns the lease, in an object that is used again. */
+  take(slot: number, worker: Consumer, now: number): LeaseName {
+    const { decisions } = this;
+    decisions.decided[slot] = Decided.leasing;
+    decisions.deliveredAt[slot] = now;
+    this.windows.count(slot, worker);
+    const lease = this.leaseOf(slot);
+    this.options.journal.lease(slot, lease.order, lease.delivery, worker.session, now);
+    this.leave(slot);
+    return lease;
+  }
+
+  /** Notes that the holder of the task, which is a suspect, must get no other one for a while. */
+  tryOut(slot: number): void {
+    const session = this.holderOf(slot);
+    const order = this.state.tasks.order[slot]!;
+    const isOpen = (): boolean =>
+      this.state.tasks.order[slot] === order && this.isHeld(slot) && this.holderOf(slot) === session;
+    this.options.trials.begin(session, {
+      since: this.decisions.deliveredAt[slot]!,
+      isOpen,
+      suspect: { shard: this.options.shard, order },
+    });
+  }
+
+  /** The tag of the task, if the lease still holds. */
+  tagOf({ slot, order, delivery }: DecidedLease): number | undefined {
+    const { tasks } = this.state;
+    const holds = this.decisions.decided[slot] === Decided.leasing && tasks.order[slot] === order;
+    return holds && tasks.deliveries[slot]! + 1 === delivery ? tasks.tag[slot]! : undefined;
+  }
+
+  /** What the session holds now: the number of the delivery by the order of the task. */
+  deliveriesTo(session: string): Deliveries {
+    const { order } = this.state.tasks;
+    return new Map(this.heldBy(session).map((slot) => [order[slot]!, this.delivery(slot)]));
+  }
+
+  /**
+   * The session lists what it holds. Those of the `expected` deliveries that are not listed have never reached it;
+   * `giveBack` gets their slots. Returns the listed leases that the session no longer has.
+   */
+  reconcile(
+    sink: Sink,
+    leases: readonly LeaseName[],
+    expected: Deliveries | 'all',
+    now: number,
+    giveBack: (slot: number) => void,
+  ): LeaseName[] {
+    const stale: LeaseName[] = [];
+    const listed = new Set<number>();
+    for (const lease of leases) {
+      const slot = this.state.find(lease.order, lease.tag, lease.slot);
+      if (slot !== NONE && this.believe(slot, sink, lease, now)) listed.add(slot);
+      else stale.push(lease);
+    }
+    const isExpected = (slot: number): boolean =>
+      expected === 'all' || expected.get(this.state.tasks.order[slot]!) === this.delivery(slot);
+    for (const slot of this.heldBy(sink.session)) if (!listed.has(slot) && isExpected(slot)) giveBack(slot);
+    // What it holds counts against the windows of its attachments, including those that were made before this.
+    if (listed.size > 0) for (const consumer of this.windows.of(sink.session)) this.windows.fill(consumer);
+    return stale;
+  }
+
+  /** Whether the session may keep a task that it says it holds. */
+  private believe(slot: number, sink: Sink, lease: LeaseName, now: number): boolean {
+    const { tasks } = this.state;
+    const decided = this.decisions.decided[slot]!;
+    if (decided >= Decided.returning) return false;
+    const isLeaving = decided === Decided.lost;
+    if (!isLeaving && this.isHolder(slot, sink.session, lease)) {
+      this.keep(slot, sink, lease);
+      return true;
+    }
+    const isBack = decided === Decided.nothing && tasks.state[slot] === State.queued;
+    const isLost = isLeaving
+      ? tasks.state[slot] === State.leased && !this.stayed.has(slot)
+      : isBack && (tasks.flags[slot]! & Flag.lost) !== 0;
+    // The session was given up, and nobody has had the task since.
+    if (isLost && tasks.deliveries[slot] === lease.delivery) this.resumed.add(slot);
+    // Otherwise, the broker may have died after the delivery, before it wrote the lease.
+    else if (!isBack || tasks.deliveries[slot]! + 1 !== lease.delivery) return false;
+    if (isLeaving) this.stayed.add(slot);
+    this.retake(slot, sink, lease, now);
+    return true;
+  }
+
+  /** Gives a task that is in its mailbox back to the session that still works on it. */
+  private retake(slot: number, sink: Sink, lease: LeaseName, now: number): void {
+    this.decisions.decided[slot] = Decided.leasing;
+    this.decisions.deliveredAt[slot] = now;
+    this.keep(slot, sink, lease);
+    this.windows.loosen(slot, sink.session);
+    const { journal } = this.options;
+    if (this.resumed.has(slot)) {
+      // Whatever is decided about the task from now on must come later in the log.
+      journal.record.lease(sink.session, lease.order, lease.tag, slot, true);
+      journal.touch();
+    } else journal.lease(slot, lease.order, lease.delivery, sink.session, now);
+    this.leave(slot);
+    if (this.state.tasks.flags[slot]! & Flag.suspect) this.tryOut(slot);
+    this.options.retaken(slot);
+  }
+
+  /**
+   * Takes over a lease from the time before this owner. The running time starts anew, because the log does not say
+   * whether it was extended.
+   */
+  inherit(slot: number, now: number): void {
+    const { flags, notBefore } = this.state.tasks;
+    this.decisions.deliveredAt[slot] = Math.min(notBefore[slot]! || now, now);
+    this.windows.loosen(slot, this.holderOf(slot));
+    this.limitRun(slot);
+    if (flags[slot]! & Flag.suspect) this.tryOut(slot);
+  }
+
+  /** Takes the task out of its mailbox. Its deadline is met, and its running time begins. */
+  private leave(slot: number): void {
+    const { ready, agenda } = this.options;
+    ready.remove(slot);
+    agenda.clear(slot);
+    this.limitRun(slot);
+  }
+
+  /**
+   * If the running time of the task is limited, lets it end `runMs` from now; 0: the task's own limit, or the default.
+   */
+  private limitRun(slot: number, runMs = 0): void {
+    const { flags, kind } = this.state.tasks;
+    const isLimited = (flags[slot]! & Flag.runLimit) !== 0;
+    if (!isLimited && (this.options.maxRunMs === 0 || kind[slot] !== Kind.task)) return;
+    const mostMs = runMs || (isLimited ? factsOf(this.state, slot).maxRunMs : this.options.maxRunMs);
+    this.options.agenda.after(slot, mostMs);
+  }
+
+  /** Gives the session more time for a task. Throws HubError `precondition` if it does not hold it. */
+  extend(lease: LeaseName, session: string, runMs: number): void {
+    this.limitRun(this.held(lease, session), runMs);
+  }
+
+  /** Notes by which name the session knows a lease that it holds, and where the session can be reached. */
+  private keep(slot: number, sink: Sink, { epoch, slot: former }: LeaseName): void {
+    const known = this.leaseOf(slot);
+    if (epoch !== known.epoch || former !== known.slot) this.tokens.set(slot, { epoch, slot: former });
+    // The session may have moved here from another broker. Then the known sink is an old one.
+    if (this.consumer(slot) || this.detached.get(slot) === sink) return;
+    this.detached.set(slot, sink);
+    sink.leaseKept(this.leaseOf(slot, this.issued(slot)));
+  }
+
+  /**
+   * Call this when it was decided what becomes of the task. Nobody holds it any more, and nobody gets it before the
+   * decision comes back from the log.
+   */
+  letGo(slot: number, now: number): void {
+    const { ready, agenda } = this.options;
+    ready.remove(slot);
+    agenda.clear(slot);
+    const consumer = this.consumer(slot);
+    (consumer?.sink ?? this.detached.get(slot))?.leaseEnded(this.leaseOf(slot, this.issued(slot)));
+    this.forget(slot);
+    this.options.ended(slot);
+    if (!consumer) return;
+    this.windows.uncount(slot, consumer);
+    consumer.settledOne(Math.max(0, now - this.decisions.deliveredAt[slot]!), now);
+    this.free(consumer);
+    if (consumer.twin) this.free(consumer.twin);
+  }
+
+  private free(consumer: Consumer): void {
+    this.subscriptions.credited(consumer);
+    this.options.freed(consumer);
+  }
+
+  /** Removes an attachment. Its session keeps the leases. Returns false if it was already removed. */
+  detach(consumer: Consumer): boolean {
+    const slots = this.windows.detach(consumer);
+    for (const slot of slots ?? []) {
+      this.detached.set(slot, consumer.sink);
+      if (!this.executors.has(slot)) this.executors.set(slot, consumer.spec.agent);
+    }
+    return slots !== undefined;
+  }
+
+  /**
+   * Call this when the log says that the task is back in its mailbox. Returns whether that is outdated, because its lost
+   * worker has come back since.
+   */
+  hasStayed(slot: number): boolean {
+    return this.stayed.size > 0 && this.stayed.delete(slot);
+  }
+
+  /** Call this when the slot is about to be free, or its task is back in its mailbox. */
+  clear(slot: number): void {
+    this.decisions.clear(slot);
+    this.forget(slot);
+  }
+
+  /** Tells the holder to stop, if it can be reached. */
+  abort(slot: number, reason: string): void {
+    if (this.isHeld(slot)) this.options.aborted(slot);
+    this.sink(slot)?.abort(this.leaseOf(slot), reason);
+  }
+
+  /**
+   * The slot of a lease whose task has not ended, whoever holds it now. Throws HubError `precondition` if it has ended.
+   */
+  open(lease: LeaseName): number {
+    const slot = this.state.find(lease.order, lease.tag, lease.slot);
+    if (slot === NONE || this.isOver(slot) || lease.delivery > this.issued(slot)) throw tooLate();
+    return slot;
+  }
+
+  /** The slot of a lease that the session holds. Throws HubError `precondition` if it does not. */
+  held(lease: LeaseName, session: string): number {
+    const slot = this.open(lease);
+    if (!this.isHeld(slot) || !this.isHolder(slot, session, lease)) throw tooLate();
+    return slot;
+  }
+
+  /** Whether the end of the task has been decided. */
+  isOver(slot: number): boolean {
+    return this.decisions.decided[slot]! >= Decided.ending || this.state.tasks.state[slot] === State.dead;
+  }
+
+  /** Whether somebody holds the task, and nothing else has been decided. */
+  isHeld(slot: number): boolean {
+    const decided = this.decisions.decided[slot];
+    if (decided === Decided.leasing) return true;
+    return decided === Decided.nothing && this.state.tasks.state[slot] === State.leased;
+  }
+
+  /** Slots of the tasks that the session holds, including leases that are not in the log yet. */
+  heldBy(session: string): number[] {
+    const id = this.state.sessions.find(session);
+    const logged = id < 0 ? [] : [...this.state.leasesOf(id)].filter((slot) => this.isHeld(slot));
+    const coming = (slot: number): boolean => this.isComing(slot) && this.holderOf(slot) === session;
+    const pending = [...this.options.journal.pendingLeases(session), ...this.resumed];
+    return [...logged, ...new Set(pending.filter(coming))];
+  }
+
+  /**
+   * Whether the session holds the task under this lease. If the broker died before the log had a delivery, the next one
+   * has the same number. So the epoch is compared as well, if it is known which one the holder names.
+   */
+  isHolder(slot: number, session: string, { delivery, epoch }: LeaseName): boolean {
+    if (this.delivery(slot) !== delivery || this.holderOf(slot) !== session) return false;
+    return !this.isTold(slot) || epoch === (this.token(slot)?.epoch ?? this.epoch);
+  }
+
+  /** The session that holds the task now, or ''. */
+  holderOf(slot: number): string {
+    const consumer = this.consumer(slot);
+    if (consumer) return consumer.session;
+    const { tasks, sessions } = this.state;
+    if (tasks.state[slot] === State.leased) return sessions.text(tasks.session[slot]!);
+    return this.isComing(slot) ? (this.detached.get(slot)?.session ?? '') : '';
+  }
+
+  /** Since when somebody has held the task, in Unix milliseconds; 0: nobody does. */
+  since(slot: number): number {
+    return this.isHeld(slot) ? this.decisions.deliveredAt[slot]! : 0;
+  }
+
+  /** The attachment in whose window the lease counts. */
+  consumer(slot: number): Consumer | undefined {
+    return this.subscriptions.get(this.decisions.holder[slot]!);
+  }
+
+  /** The agent that works on the task, or ''. */
+  executor(slot: number): string {
+    const known = this.executors.size > 0 ? this.executors.get(slot) : undefined;
+    return known ?? this.consumer(slot)?.spec.agent ?? this.windows.agentOf(slot);
+  }
+
+  /** The agent for which the session takes tasks from the task's mailbox, or ''. */
+  agentOf(session: string, slot: number): string {
+    const mailbox = this.state.tasks.mailbox[slot];
+    for (const one of this.windows.of(session))
+      if (one.mailbox === mailbox && !one.listener) return one.spec.agent;
+    return '';
+  }
+
+  /** How many attempts have failed before the current one. */
+  attempts(slot: number): number {
+    const isBack = this.resumed.has(slot) && this.isComing(slot);
+    return isBack ? this.state.attemptsBeforeLoss(slot) : this.state.tasks.attempts[slot]!;
+  }
+
+  /** The number of the current delivery of the task. */
+  delivery(slot: number): number {
+    return this.state.tasks.deliveries[slot]! + (this.isComing(slot) && !this.resumed.has(slot) ? 1 : 0);
+  }
+
+  /** The highest number that any delivery of the task has had. */
+  issued(slot: number): number {
+    const { tasks } = this.state;
+    const coming = this.decisions.decided[slot] !== Decided.nothing && tasks.state[slot] === State.queued;
+    return tasks.deliveries[slot]! + (coming && !this.resumed.has(slot) ? 1 : 0);
+  }
+
+  /** Whether the task was delivered, and the lease is not in the state yet. */
+  private isComing(slot: number): boolean {
+    return this.decisions.decided[slot] === Decided.leasing && this.state.tasks.state[slot] === State.queued;
+  }
+
+  private forget(slot: number): void {
+    // Nearly always, all of them are empty, and asking is faster than deleting.
+    if (this.detached.size > 0) this.detached.delete(slot);
+    if (this.executors.size > 0) this.executors.delete(slot);
+    if (this.tokens.size > 0) this.tokens.delete(slot);
+    if (this.resumed.size > 0) this.resumed.delete(slot);
+    this.windows.forget(slot);
+  }
+
+  /** Whether the holder can be reached: the task was delivered here, or the session has said that it holds it. */
+  isTold(slot: number): boolean {
+    return this.sink(slot) !== undefined;
+  }
+
+  /** Where the holder can be reached. */
+  private sink(slot: number): Sink | undefined {
+    return this.consumer(slot)?.sink ?? this.detached.get(slot);
+  }
+
+  private token(slot: number): { readonly epoch: number; readonly slot: number } | undefined {
+    return this.tokens.size === 0 ? undefined : this.tokens.get(slot);
+  }
+
+  /** The lease of a held task, as its holder knows it, in an object that is used again. */
+  leaseOf(slot: number, delivery = this.delivery(slot)): LeaseName {
+    const { lease } = this;
+    const token = this.token(slot);
+    const { tasks } = this.state;
+    lease.order = tasks.order[slot]!;
+    lease.tag = tasks.tag[slot]!;
+    lease.delivery = delivery;
+    lease.epoch = token?.epoch ?? this.epoch;
+    lease.slot = token?.slot ?? (tasks.flags[slot]! & Flag.suspect ? slot + SUSPECT_SLOT : slot);
+    return lease;
+  }
+
+  /**
+   * The leases of all holders that can be reached, by the names that these know. Others may know theirs by another
+   * name.
+   */
+  *told(): Generator<HeldLease> {
+    for (const slot of this.state.tasks.slots()) {
+      const sink = this.sink(slot);
+      if (!sink || !this.isHeld(slot)) continue;
+      const attachment = this.consumer(slot)?.spec.number ?? 0;
+      yield { ...this.leaseOf(slot), sink, attachment };
+    }
+  }
+
+  /** Visits the tasks that sessions hold. It looks at all slots, for a few nanoseconds each. */
+  forEach(visit: (slot: number) => void): void {
+    const { end } = this.state.tasks;
+    for (let slot = 0; slot < end; slot++) if (this.isHeld(slot)) visit(slot);
+  }
+
+  /** Number of tasks that sessions hold. */
+  count(): number {
+    let count = 0;
+    this.forEach(() => count++);
+    return count;
+  }
+}
+
+function tooLate(): HubError {
+  return new HubError(
+    'precondition',
+    'the lease has ended: the task was settled, cancelled, or given to another worker',
+  );
+}

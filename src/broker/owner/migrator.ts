@@ -1,0 +1,188 @@
+import type { Atlas } from '../../core/placement/shard-map.ts';
+import type { IdKey } from '../../std/hash/id-hash.ts';
+import { broadcastBeside } from '../../core/namespace.ts';
+import { laneOf } from '../../core/placement/rules.ts';
+import { capabilityMailbox, livingMailbox } from '../../core/mailbox-name.ts';
+import type { ShardState } from '../../core/shard/state.ts';
+import { Outcome } from '../../core/shard/state.ts';
+import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
+import { scheduleOf } from '../../core/cron.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
+import { entryHash } from '../../wire/records/entry.ts';
+import { rehashed, taskHash } from '../../wire/native/task-scan.ts';
+import { movedEntry } from '../../wire/records/moved-entry.ts';
+import type { Endings } from './transitions.ts';
+import { factsOf } from './task-fields.ts';
+import { Decided, type Decisions } from './uncommitted.ts';
+
+/** Time between two steps, in milliseconds. */
+const STEP_MS = 5;
+/** How much one step looks at and moves at most, so that others have their turn. */
+const LOOKED_AT = 5000;
+const MOVED = 500;
+const MOVED_BYTES = 256 * 1024;
+/** Nothing more is sent while more than this many parcels are on their way. */
+const ON_THE_WAY = 4000;
+
+const CAPABILITY = capabilityMailbox('');
+
+/** Options of {@link Mover}. */
+export interface MoverOptions {
+  readonly shard: number;
+  readonly idKey: IdKey;
+  readonly state: ShardState;
+  readonly atlas: Atlas;
+  readonly clock: Clock;
+  readonly decisions: Decisions;
+  readonly endings: Endings;
+}
+
+/**
+ * Moves tasks, results and dead letters to the shards where their mailboxes live according to the placement rules, in
+ * the order in which they were accepted. What somebody holds stays until it comes back.
+ */
+export class Mover {
+  private readonly options: MoverOptions;
+  /** Orders of tasks that may have to move, and how many of them have been looked at. */
+  private waiting: number[] = [];
+  private done = 0;
+  /** Orders of tasks that were moved here. */
+  private newcomers: number[] = [];
+  private timer: Timer | undefined;
+  private closed = false;
+
+  constructor(options: MoverOptions) {
+    this.options = options;
+  }
+
+  /** Looks at all tasks, because the rules have changed, or nobody has looked yet. */
+  review(): void {
+    const { state, atlas } = this.options;
+    if (atlas.isUntouched) return;
+    const { tasks } = state;
+    const orders: number[] = [];
+    for (const slot of tasks.slots()) orders.push(tasks.order[slot]!);
+    this.waiting = [...Float64Array.from(orders).sort()];
+    this.done = 0;
+    this.plan();
+  }
+
+  /** Looks at a task that has arrived, come back, or died. */
+  consider(slot: number): void {
+    if (this.options.atlas.isUntouched || !this.destination(slot)) return;
+    this.waiting.push(this.options.state.tasks.order[slot]!);
+    this.plan();
+  }
+
+  /**
+   * A task was moved here. If the rules that this broker knows place it elsewhere, one of the two brokers has old
+   * rules. So the task stays until {@link reconsider}.
+   */
+  movedHere(slot: number): void {
+    this.newcomers.push(this.options.state.tasks.order[slot]!);
+  }
+
+  /** Looks again at tasks that were moved here. */
+  reconsider(): void {
+    if (this.newcomers.length === 0) return;
+    this.waiting = this.waiting.concat(this.newcomers);
+    this.newcomers = [];
+    this.plan();
+  }
+
+  close(): void {
+    this.closed = true;
+    this.timer?.cancel();
+  }
+
+  private plan(): void {
+    if (this.closed) return;
+    this.timer ??= this.options.clock.after(STEP_MS, () => {
+      this.timer = undefined;
+      this.step();
+    });
+  }
+
+  private step(): void {
+    const { state } = this.options;
+    let looked = 0;
+    let moved = 0;
+    let bytes = 0;
+    if (state.outbox.size > ON_THE_WAY) return this.plan();
+    while (this.done < this.waiting.length && looked < LOOKED_AT && moved < MOVED && bytes < MOVED_BYTES) {
+      looked++;
+      const slot = state.at(this.waiting[this.done++]!);
+      const to = slot === NONE ? undefined : this.destination(slot);
+      if (!to || !this.isFree(slot)) continue;
+      moved++;
+      bytes += state.tasks.length[slot]!;
+      this.move(slot, to);
+    }
+    if (this.done < this.waiting.length) return this.plan();
+    this.waiting = [];
+    this.done = 0;
+  }
+
+  /** Whether nobody holds the task, and nothing is decided about it. */
+  private isFree(slot: number): boolean {
+    const { state, decisions } = this.options;
+    return state.tasks.state[slot] !== State.leased && decisions.decided[slot] === Decided.nothing;
+  }
+
+  /** Where the task should be, if not here. */
+  private destination(slot: number): { readonly mailbox: string; readonly shard: number } | undefined {
+    const { state, atlas, shard: here, idKey } = this.options;
+    const { tasks, mailboxes } = state;
+    if (tasks.kind[slot] === Kind.broadcast) return undefined;
+    const name = mailboxes.name(tasks.mailbox[slot]!);
+    let mailbox = livingMailbox(name);
+    const prefix = name.slice(0, -mailbox.length);
+    if (mailbox.startsWith(CAPABILITY)) {
+      const part = laneOf(mailbox);
+      if (part || atlas.lanes(mailbox).length > 1) {
+        const { id, to } = factsOf(state, slot);
+        // This is a part of a split mailbox, unless the publisher has used that name.
+        if (part && to === part.base) mailbox = part.base;
+        const hash = new Uint32Array(4);
+        // A run stays with its schedule, which has to see when it ends.
+        taskHash(idKey, mailbox, scheduleOf(id), hash);
+        mailbox = atlas.laneOf(mailbox, hash[1]!);
+      }
+    }
+    mailbox = prefix + mailbox;
+    const shard = atlas.shardOf(mailbox);
+    return shard === here && mailbox === name ? undefined : { mailbox, shard };
+  }
+
+  private move(slot: number, { mailbox, shard }: { readonly mailbox: string; readonly shard: number }): void {
+    const { state, endings, clock } = this.options;
+    const { tasks, mailboxes, batches, types, deaths } = state;
+    const bytes = batches.bytes(tasks.batch[slot]!);
+    const offset = tasks.offset[slot]!;
+    const entry = bytes.subarray(offset, offset + tasks.length[slot]!);
+    const hash = entryHash(bytes, offset);
+    // The id hash of a dead letter or a kept result is that of the task.
+    const name = livingMailbox(mailboxes.name(tasks.mailbox[slot]!));
+    const from = tasks.flags[slot]! & Flag.once ? broadcastBeside(name) : name;
+    if (tasks.kind[slot] !== Kind.result || tasks.state[slot] === State.dead)
+      hash[0] = rehashed(hash[0]!, from, livingMailbox(mailbox));
+    const task = {
+      kind: tasks.kind[slot]!,
+      flags: tasks.flags[slot]!,
+      priority: tasks.priority[slot]!,
+      attempts: tasks.attempts[slot]!,
+      deliveries: tasks.deliveries[slot]!,
+      accepted: tasks.accepted[slot]!,
+      notBefore: tasks.notBefore[slot]!,
+      deadline: tasks.deadline[slot]!,
+      death: deaths.get(slot),
+    };
+    const parcel = {
+      destination: shard,
+      mailbox,
+      type: types.text(tasks.type[slot]!),
+      entry: movedEntry(task, hash, entry),
+    };
+    endings.send(slot, Outcome.moved, parcel, clock.now());
+  }
+}

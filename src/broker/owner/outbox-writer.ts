@@ -1,0 +1,199 @@
+import type { Atlas } from '../../core/placement/shard-map.ts';
+import { mix } from '../../std/hash/murmur3.ts';
+import { keptMailbox } from '../../core/mailbox-name.ts';
+import type { ShardState } from '../../core/shard/state.ts';
+import { Outcome } from '../../core/shard/state.ts';
+import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
+import { clipped } from '../../std/errors.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { EchoScan } from '../../wire/native/task-scan.ts';
+import {
+  encodeEntry,
+  entryBodyStart,
+  entryHead,
+  entryHash,
+  entryLength,
+  resultHead,
+  writeOrigin,
+} from '../../wire/records/entry.ts';
+import type { Posting } from '../../wire/records/owner-record.ts';
+import type { ResultEnding, ResultPayload } from '../../wire/native/result.ts';
+import { answerBytes, writeResult } from '../../wire/native/result.ts';
+import type { TextCache } from '../../wire/codec/text-cache.ts';
+import { addresseeOf } from './task-fields.ts';
+import type { Journal } from './journal.ts';
+
+/** A shard gets no new owner before the former one has been silent for this long, in microseconds. */
+const PAUSE_US = 1_000_000;
+/** Logs accept records of 8 MiB, and a kept result is in one twice. */
+const KEPT_BYTES = 3 * 1024 * 1024;
+/** A former version takes kept results for dead letters, which have a reason. */
+const KEPT = { reason: 'retention', error: '' } as const;
+
+/** Options of {@link Parcels}. */
+export interface ParcelsOptions {
+  readonly shard: number;
+  /** Knows where the mailboxes of requesters live. */
+  readonly atlas: Atlas;
+  readonly state: ShardState;
+  readonly journal: Journal;
+  /** Caches decoded names. */
+  readonly known: TextCache;
+}
+
+/**
+ * Writes to the journal what leaves a shard for others: results for the mailboxes of their requesters, of which some
+ * also stay, and tasks that move. Parcels are numbered for each destination, so that it accepts each of them once.
+ */
+export class Parcels {
+  private readonly options: ParcelsOptions;
+  /** The last number for each destination, including decisions that are not applied yet. */
+  private readonly issued: number[] = [];
+  private readonly head = resultHead();
+  private readonly echo = new EchoScan();
+  private readonly address = new ByteWriter(512);
+
+  constructor(options: ParcelsOptions) {
+    this.options = options;
+  }
+
+  /** Why this answer can't be kept, although its task says so; empty if it can, or need not be. */
+  whyNotKept(slot: number, answer: ResultPayload | undefined): string {
+    const bytes = answer ? answerBytes(answer) : 0;
+    if (bytes <= KEPT_BYTES) return '';
+    const { tasks, batches } = this.options.state;
+    if (!this.isWanted(slot) || tasks.flags[slot]! & Flag.once) return '';
+    this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    if (!this.echo.keeps) return '';
+    return `its result has ${bytes} bytes, and at most ${KEPT_BYTES} can be kept; put the data elsewhere and answer with a reference`;
+  }
+
+  /**
+   * Tells the requester of a task how it has ended, if it wants a result. Also keeps that result if the task says so,
+   * unless a dead letter already tells as much.
+   */
+  answer(
+    slot: number,
+    outcome: number,
+    executor: string,
+    error: string,
+    answer: ResultPayload | undefined,
+    now: number,
+    attempts: number,
+  ): void {
+    const { state, journal, atlas, known } = this.options;
+    const { tasks, types, batches } = state;
+    if (!this.isWanted(slot)) return;
+    const { address, echo } = this;
+    const record = batches.bytes(tasks.batch[slot]!);
+    const at = tasks.offset[slot]!;
+    this.scan(record, at);
+    address.length = 0;
+    address.utf8('reply:');
+    address.bytes(record, echo.requesterStart, echo.requesterEnd);
+    if (!(tasks.flags[slot]! & Flag.shared)) writeOrigin(address, '#', record, at);
+    const reply = address.written();
+    const to = known.get(reply, 0, reply.length);
+    const writer = this.begin(atlas.shardOfBytes(reply, to), to, types.text(tasks.type[slot]!), now);
+    const ending = {
+      to: addresseeOf(state, slot),
+      outcome,
+      executor,
+      error: clipped(error),
+      attempts,
+      finishedAtMs: now,
+    };
+    writeResult(writer, record, echo, ending, answer);
+    journal.record.endPost();
+    if (echo.keeps && (outcome === Outcome.succeeded || outcome === Outcome.cancelled))
+      this.keep(slot, ending, answer);
+  }
+
+  /** Whether somebody wants to know how it ends. */
+  private isWanted(slot: number): boolean {
+    const { flags, kind } = this.options.state.tasks;
+    return (flags[slot]! & Flag.answers) !== 0 && kind[slot] === Kind.task;
+  }
+
+  private scan(record: Uint8Array, at: number): void {
+    this.echo.read(record, entryBodyStart(record, at), at + entryLength(record, at));
+  }
+
+  /**
+   * Puts the result of the task that was scanned last in its place, so that its id stays known and leads to the result.
+   * The end of the task must come before it in the same record.
+   */
+  private keep(slot: number, ending: ResultEnding, answer: ResultPayload | undefined): void {
+    const { state, journal } = this.options;
+    const { tasks, mailboxes, types, batches } = state;
+    if (tasks.flags[slot]! & Flag.once) return;
+    const record = batches.bytes(tasks.batch[slot]!);
+    const result = new ByteWriter(256);
+    writeResult(result, record, this.echo, ending, answer);
+    journal.record.copy(
+      {
+        order: tasks.order[slot]!,
+        tag: tasks.tag[slot]!,
+        slot: NONE,
+        mailbox: keptMailbox(mailboxes.name(tasks.mailbox[slot]!)),
+        type: types.text(tasks.type[slot]!),
+        accepted: tasks.accepted[slot]!,
+        attempts: tasks.attempts[slot]!,
+        deliveries: tasks.deliveries[slot]!,
+        notBefore: 0,
+        deadline: 0,
+        flags: 0,
+        session: '',
+        death: { ...KEPT, at: ending.finishedAtMs },
+      },
+      encodeEntry(
+        entryHead(Kind.result, tasks.priority[slot]!, entryHash(record, tasks.offset[slot]!)),
+        result.written(),
+      ),
+    );
+  }
+
+  /** Sends a serialized result to `agent#session`, or `agent`. */
+  result(recipient: string, type: string, result: Uint8Array, now: number): void {
+    const { atlas, journal } = this.options;
+    const reply = `reply:${recipient}`;
+    this.begin(atlas.shardOf(reply), reply, type, now).bytes(result);
+    journal.record.endPost();
+  }
+
+  /** Sends an entry as it is. */
+  send(parcel: Omit<Posting, 'number'>, now: number): void {
+    this.options.journal.record.post({ ...parcel, number: this.next(parcel.destination, now) });
+  }
+
+  /** Begins a parcel with a result. The result must be written to the returned writer. */
+  private begin(destination: number, mailbox: string, type: string, now: number): ByteWriter {
+    const { shard, journal } = this.options;
+    const number = this.next(destination, now);
+    const { hash } = this.head;
+    // Source, destination and number make it unique, and it keeps this id if placement rules move it later. The first
+    // word scatters parcels in hash tables, as the hash of an id would. Otherwise, consecutive numbers would be side by
+    // side.
+    hash[0] = mix(mix(shard + 1) ^ number);
+    hash[1] = (shard | (destination << 16)) >>> 0;
+    hash[2] = number % 0x1_0000_0000;
+    hash[3] = Math.floor(number / 0x1_0000_0000);
+    return journal.record.beginPost(destination, number, mailbox, type, this.head);
+  }
+
+  /**
+   * Numbers begin with the current time in microseconds, and not where the state of the log ends. If the log has lost
+   * its tail, other shards have received numbers that it does not know, and would ignore new parcels with the same
+   * numbers. After a pause, numbers begin with the current time again: the process may have been suspended, and another
+   * one may have been the owner.
+   */
+  private next(destination: number, now: number): number {
+    const time = Math.floor(now) * 1000;
+    const last = this.issued[destination];
+    const goesOn = last !== undefined && time - last < PAUSE_US;
+    const number =
+      1 + (goesOn ? last : Math.max(time, last ?? this.options.state.outbox.issued(destination)));
+    this.issued[destination] = number;
+    return number;
+  }
+}

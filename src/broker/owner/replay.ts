@@ -1,0 +1,157 @@
+import type { IdKey } from '../../std/hash/id-hash.ts';
+import { outranks, type ShardState } from '../../core/shard/state.ts';
+import { Kind, NONE } from '../../core/shard/task-table.ts';
+import type { Subject } from '../../log/log.ts';
+import type { HubError } from '../../std/errors.ts';
+import { checkpointOf, readOwnerHead } from '../../wire/records/owner-record.ts';
+import type { TextCache } from '../../wire/codec/text-cache.ts';
+import type { Checkpoint } from './checkpoint.ts';
+import { CheckpointParts, readCheckpoint } from './checkpoint.ts';
+import type { Applied } from './state-machine.ts';
+import { Effects } from './state-machine.ts';
+
+/**
+ * Applies the records of a shard's log to its state, in order. The retained records are enough: they give the same
+ * state as the whole log would.
+ *
+ * When a log was cut, a replay can't tell whether a task is a duplicate. Up to the last checkpoint it need not, because
+ * the owner has written which tasks to drop. Tasks that arrived while that checkpoint was being written are kept until
+ * it is complete, and are then judged as they were at first.
+ */
+export class Applier {
+  private readonly state: ShardState;
+  private readonly effects: Effects;
+  private isLive = false;
+  /** Sequence number of the first record; 0 if there was none yet. */
+  private first = 0;
+  /**
+   * Records that are kept while it is unknown which ids were known: tasks since the last owner record, and all records
+   * since the beginning of an incomplete checkpoint.
+   */
+  private waiting: { readonly sequence: number; readonly subject: Subject; readonly bytes: Uint8Array }[] =
+    [];
+  private readonly gathered = new CheckpointParts();
+  /** The worst error of these records, of those that could not be read. */
+  private unread: HubError | undefined;
+
+  /** `known` caches decoded names, and all shards of a broker may share it. `key` is the log's key for id hashes. */
+  constructor(state: ShardState, known: TextCache, key: IdKey) {
+    this.state = state;
+    this.effects = new Effects(state, known, key);
+  }
+
+  /** The latest time that an owner has written. */
+  get latest(): number {
+    return this.effects.latest;
+  }
+
+  /**
+   * Ends the replay. From now on, `applied` is told what follows from each record.
+   *
+   * @throws HubError like {@link apply}, for records that were kept until now. The replay has ended all the same.
+   */
+  live(applied: Applied): void {
+    if (!this.state.knowing) this.learn(undefined);
+    this.effects.applied = applied;
+    this.isLive = true;
+    for (const [order, tag] of this.state.undropped) applied.duplicate(order, tag);
+    this.reportUnread();
+  }
+
+  /**
+   * Applies the next record.
+   *
+   * @throws HubError `corrupt` if it can't be read, or `precondition` if a later version has written it. What comes
+   * before the unreadable place has been applied.
+   */
+  apply(sequence: number, subject: Subject, bytes: Uint8Array): void {
+    if (this.first === 0) {
+      this.first = sequence;
+      this.state.knowing = sequence === 1 || this.isLive;
+    }
+    if (this.state.knowing) this.effects.apply(sequence, subject, bytes);
+    else this.applyUnknowing(sequence, subject, bytes);
+  }
+
+  private applyUnknowing(sequence: number, subject: Subject, bytes: Uint8Array): void {
+    const checkpoint = subject === 'owner' ? this.checkpointIn(bytes) : undefined;
+    this.waiting.push({ sequence, subject, bytes });
+    if (subject === 'tasks' || this.gathered.begun) return;
+    if (checkpoint && checkpoint.cut >= this.first) this.learn(checkpoint);
+    else this.applyWaiting(Infinity);
+    this.reportUnread();
+  }
+
+  private reportUnread(): void {
+    const { unread } = this;
+    this.unread = undefined;
+    if (unread) throw unread;
+  }
+
+  /** The checkpoint that this owner record completes, if there is one. */
+  private checkpointIn(bytes: Uint8Array): Checkpoint | undefined {
+    const { state, gathered } = this;
+    try {
+      const { epoch } = readOwnerHead(bytes);
+      if (outranks(state.epoch, epoch)) return undefined;
+      if (gathered.begun && outranks(epoch, state.epoch)) {
+        // A new owner does not finish the checkpoint of the former one.
+        gathered.clear();
+        this.applyWaiting(Infinity);
+      }
+      state.epoch = epoch;
+      const part = checkpointOf(bytes);
+      const parts = part && gathered.add(part);
+      return parts && readCheckpoint(Buffer.concat(parts));
+    } catch {
+      // The error is reported when the record is applied.
+      return undefined;
+    }
+  }
+
+  /**
+   * Restores what the checkpoint says about the time before the log begins, if there is one. Then applies what was
+   * kept.
+   */
+  private learn(checkpoint: Checkpoint | undefined): void {
+    const { state } = this;
+    this.applyWaiting(checkpoint ? checkpoint.sequence : Infinity);
+    if (checkpoint) {
+      state.dedup.importRing(checkpoint.ring);
+      state.outbox.restore(checkpoint);
+      state.awaiting.clear();
+      state.answered.clear();
+      for (const [id, awaited] of checkpoint.awaiting) state.awaiting.add(id, awaited);
+      for (const [id, awaited] of checkpoint.answered) state.answered.add(id, awaited);
+      for (const [order, tag] of checkpoint.undropped) {
+        this.effects.drop(order, tag, NONE);
+        state.undropped.set(order, tag);
+      }
+    }
+    state.knowing = true;
+    const schedules: number[] = [];
+    for (const slot of state.tasks.slots()) {
+      if (state.tasks.kind[slot] === Kind.schedule) schedules.push(slot);
+      else this.effects.know(slot);
+    }
+    // The last one counts.
+    const { order } = state.tasks;
+    for (const slot of schedules.sort((a, b) => order[a]! - order[b]!)) this.effects.know(slot);
+    this.applyWaiting(Infinity);
+  }
+
+  private applyWaiting(upTo: number): void {
+    let count = 0;
+    for (const { sequence, subject, bytes } of this.waiting) {
+      if (sequence > upTo) break;
+      count++;
+      try {
+        this.effects.apply(sequence, subject, bytes);
+      } catch (error) {
+        const unread = error as HubError;
+        if (!this.unread || unread.code === 'precondition') this.unread = unread;
+      }
+    }
+    this.waiting.splice(0, count);
+  }
+}

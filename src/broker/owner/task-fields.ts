@@ -1,0 +1,34 @@
+import { laneOf } from '../../core/placement/rules.ts';
+import type { ShardState } from '../../core/shard/state.ts';
+import { Flag } from '../../core/shard/task-table.ts';
+import type { TaskFacts } from '../../wire/native/task-scan.ts';
+import { taskFacts } from '../../wire/native/task-scan.ts';
+import { entryBody, entryOrigin } from '../../wire/records/entry.ts';
+
+/** What the publisher has said about the task in this slot. */
+export function factsOf({ tasks, batches }: ShardState, slot: number): TaskFacts {
+  return taskFacts(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
+}
+
+/** The mailbox that the publisher has named. If that is split, a part of it holds the task. */
+export function addresseeOf(state: ShardState, slot: number): string {
+  const name = state.mailboxes.name(state.tasks.mailbox[slot]!);
+  // Other brokers may know before this one that it is split.
+  const part = name.includes('~') ? laneOf(name) : undefined;
+  return part && factsOf(state, slot).to === part.base ? part.base : name;
+}
+
+/** Id of the session that published the task, or ''. */
+export function originOf({ tasks, batches }: ShardState, slot: number): string {
+  return entryOrigin(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+}
+
+/** Who gets the result: `agent#session`, or `agent` if any session of the agent may take it. */
+export function recipientOf(
+  state: ShardState,
+  slot: number,
+  { requester }: TaskFacts = factsOf(state, slot),
+): string {
+  const origin = state.tasks.flags[slot]! & Flag.shared ? '' : originOf(state, slot);
+  return origin === '' ? requester : `${requester}#${origin}`;
+}

@@ -1,0 +1,396 @@
+import { Awaiting, type Awaited } from '../../core/shard/pending-replies.ts';
+import { bareName } from '../../core/namespace.ts';
+import type { DeathReason, ShardState } from '../../core/shard/state.ts';
+import { Outcome } from '../../core/shard/state.ts';
+import { Flag, Kind, MOST_DELIVERIES, State } from '../../core/shard/task-table.ts';
+import type { Metrics, TaskTypeMetrics } from '../../obs/metrics.ts';
+import type { Random } from '../../std/clock.ts';
+import { backoff } from '../../std/backoff.ts';
+import { clipped } from '../../std/errors.ts';
+import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import { entryMaxAttempts } from '../../wire/records/entry.ts';
+import { writeFailure } from '../../wire/records/failure-text.ts';
+import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Posting } from '../../wire/records/owner-record.ts';
+import type { ResultPayload } from '../../wire/native/result.ts';
+import { answerText } from '../../wire/native/result.ts';
+import { endedState } from '../../wire/native/task-state.ts';
+import { factsOf, recipientOf } from './task-fields.ts';
+import type { Holders } from './lease-table.ts';
+import { Decided, type Decisions } from './uncommitted.ts';
+import type { Journal } from './journal.ts';
+import type { Parcels } from './outbox-writer.ts';
+import type { Recorder } from './watch-buffer.ts';
+import type { Suspect, Trials } from './poison-detector.ts';
+
+/** Defaults for tasks that don't set their own values. */
+export interface DeliveryDefaults {
+  readonly maxAttempts: number;
+  readonly backoffInitialMs: number;
+  readonly backoffMaxMs: number;
+  /** How long one attempt may take, in milliseconds; 0: as long as its worker lives. */
+  readonly maxRunMs: number;
+}
+
+/** Who has ended a task, and the payload of their answer. */
+export interface Answer {
+  readonly executor: string;
+  readonly payload: ResultPayload | undefined;
+  /** The stack trace of a failure. */
+  readonly stack?: string;
+}
+
+const NOBODY: Answer = { executor: '', payload: undefined };
+
+const LOST = 'its worker died, or lost its connection, while it had the task';
+
+/** A task is no suspect if its worker has lived with it for so long: the network fails more often than that. */
+const HARMLESS_MS = 3_600_000;
+
+/** Options of {@link Endings}. */
+export interface EndingsOptions {
+  readonly state: ShardState;
+  readonly journal: Journal;
+  readonly parcels: Parcels;
+  readonly decisions: Decisions;
+  readonly holders: Holders;
+  readonly trials: Trials;
+  readonly recorder: Recorder;
+  readonly shard: number;
+  readonly delivery: DeliveryDefaults;
+  readonly metrics: Metrics;
+  readonly random: Random;
+}
+
+/**
+ * Ends deliveries, and tasks. Each decision goes to the journal together with the result for the requester, in one
+ * record, so that a crash can't separate them.
+ */
+export class Endings {
+  private readonly options: EndingsOptions;
+  /** Tasks that may be answered by name, and outcomes of answers, as long as the log does not have them. */
+  private readonly expected = new Awaiting();
+  private readonly answers = new Map<string, number>();
+  /** Why the latest attempts have failed, by the order of their tasks. Only for people, so the log does not have them. */
+  private readonly failures = new RecentKeys<string>(1_000, (error) => 1 + error.length / 200);
+
+  constructor(options: EndingsOptions) {
+    this.options = options;
+  }
+
+  /** Number of attempts of a task that does not set its own. */
+  get defaultMaxAttempts(): number {
+    return this.options.delivery.maxAttempts;
+  }
+
+  /**
+   * A worker has completed the task. If its result can't be kept as it should, the task has failed, so that its requester
+   * hears of it now and not after a crash; the result comes with that news.
+   */
+  succeed(slot: number, executor: string, answer: ResultPayload | undefined, now: number): void {
+    const { state, holders, parcels } = this.options;
+    const why = parcels.whyNotKept(slot, answer);
+    if (why !== '') return this.giveUp(slot, 'rejected', why, now, { executor, payload: answer });
+    if (state.tasks.kind[slot] === Kind.task)
+      this.completed(this.typeOf(slot), now, state.tasks.accepted[slot], holders.since(slot));
+    this.finish(slot, Outcome.succeeded, executor, '', answer, now);
+  }
+
+  /** Cancels a task: tells its requester, and whoever works on it. Returns false if its end was already decided. */
+  cancel(slot: number, reason: string, now: number): boolean {
+    const { holders } = this.options;
+    if (holders.isOver(slot)) return false;
+    this.typeOf(slot).cancelled.add();
+    holders.abort(slot, reason === '' ? 'cancelled' : `cancelled: ${clipped(reason)}`);
+    this.finish(slot, Outcome.cancelled, '', reason, undefined, now);
+    return true;
+  }
+
+  /** Ends a task that was only given to listeners. If its requester wants a result, that may still come. */
+  delivered(slot: number, now: number): void {
+    const { state, journal } = this.options;
+    if (state.tasks.flags[slot]! & Flag.answers && state.tasks.kind[slot] === Kind.task) {
+      const facts = factsOf(state, slot);
+      const { id, type } = facts;
+      const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
+      const times = { acceptedAt: state.tasks.accepted[slot]!, deliveredAt: now };
+      const awaited = { mailbox, type, requester: recipientOf(state, slot, facts), ...times };
+      journal.record.expect(id, mailbox, type, awaited.requester);
+      this.expected.add(id, awaited);
+      this.finishSilently(slot, Outcome.delivered, now);
+      journal.after(() => this.expected.delete(id, mailbox));
+    } else this.finishSilently(slot, Outcome.delivered, now);
+  }
+
+  /** A task with this id that was {@link delivered} and may still be answered, in this mailbox or in any. */
+  awaited(id: string, mailbox?: string): Awaited | undefined {
+    return this.awaitedWhere(id, (one) => mailbox === undefined || one === mailbox);
+  }
+
+  /** The latest of these tasks whose mailbox `fits`. */
+  awaitedWhere(id: string, fits: (mailbox: string) => boolean): Awaited | undefined {
+    const open = (mailbox: string): boolean => fits(mailbox) && !this.answers.has(`${id}\n${mailbox}`);
+    return this.expected.find(id, open) ?? this.options.state.awaiting.find(id, open);
+  }
+
+  /** The latest task with this id that has got its result already, and whose mailbox `fits`. */
+  answeredWhere(id: string, fits: (mailbox: string) => boolean): Awaited | undefined {
+    const { awaiting, answered } = this.options.state;
+    const coming = (mailbox: string): boolean => fits(mailbox) && this.answers.has(`${id}\n${mailbox}`);
+    return this.expected.find(id, coming) ?? awaiting.find(id, coming) ?? answered.find(id, fits);
+  }
+
+  /** The outcome of an answer that is not in the log yet. */
+  comingOutcome(id: string, mailbox: string): number | undefined {
+    return this.answers.get(`${id}\n${mailbox}`);
+  }
+
+  /** Why the latest attempt of a task has failed; empty if none has, or it is forgotten. */
+  failureOf(slot: number): string {
+    return this.failures.get(this.options.state.tasks.order[slot]!) ?? '';
+  }
+
+  /** Gives up a task whose deadline has passed. `isServed` says whether anybody works on its mailbox. */
+  overdue(slot: number, isServed: boolean, now: number): void {
+    const failure = this.failureOf(slot);
+    const wait = isServed ? 'before it was delivered' : 'while nobody was there to work on it';
+    const when = failure === '' ? wait : `after an attempt that failed: ${failure}`;
+    this.expire(slot, 'deadline', `the deadline passed ${when}`, now);
+  }
+
+  /** Gives up a task whose time has passed, if it is still in its mailbox. */
+  expire(slot: number, reason: 'deadline' | 'retention', error: string, now: number): void {
+    const { state, decisions } = this.options;
+    if (decisions.decided[slot] !== Decided.nothing || state.tasks.state[slot] !== State.queued) return;
+    this.giveUp(slot, reason, error, now);
+  }
+
+  /**
+   * Deletes a dead letter, a result, or a queued task, without telling anybody. Returns false if somebody has it.
+   */
+  purge(slot: number, now: number): boolean {
+    const { state, decisions, journal } = this.options;
+    const { tasks } = state;
+    if (!state.isKept(slot)) return this.leave(slot, Outcome.cancelled, now);
+    if (decisions.decided[slot] !== Decided.nothing) return false;
+    // How its task ended stays known.
+    journal.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
+    journal.touch();
+    this.withhold(slot, Decided.ending, now);
+    return true;
+  }
+
+  /** Ends a task that lives in another cluster now, and may come back from there. Returns false if somebody has it. */
+  emigrate(slot: number, now: number): boolean {
+    return this.leave(slot, Outcome.moved, now);
+  }
+
+  /** Deletes a dead letter or a result, because of this setting of `retention`. */
+  discard(slot: number, setting: string, now: number): void {
+    if (this.purge(slot, now)) this.options.metrics.discarded.of(`retention.${setting}`).add();
+  }
+
+  /**
+   * Puts a dead letter back into its mailbox. Returns false if it is none, or was delivered too often to get another
+   * lease.
+   */
+  revive(slot: number): boolean {
+    const { state, decisions, journal } = this.options;
+    const { tasks } = state;
+    if (tasks.state[slot] !== State.dead || decisions.decided[slot] !== Decided.nothing) return false;
+    if (state.isKept(slot)) return false;
+    if (tasks.deliveries[slot]! >= MOST_DELIVERIES) return false;
+    decisions.decided[slot] = Decided.returning;
+    journal.record.revive(tasks.order[slot]!, tasks.tag[slot]!, slot);
+    journal.touch();
+    return true;
+  }
+
+  /** Ends something without telling anybody: an acknowledged or expired result, or a purged task. */
+  finishSilently(slot: number, outcome: number, now: number): void {
+    const { state, journal, recorder } = this.options;
+    journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
+    journal.touch();
+    recorder.record(slot, endedState(outcome));
+    this.withhold(slot, Decided.ending, now);
+  }
+
+  /**
+   * A delivery has failed, or its lease has run out. Puts the task back into its mailbox after a pause, or gives it up
+   * if its attempts are used up.
+   */
+  retry(
+    slot: number,
+    error: string,
+    retryAfterMs: number,
+    now: number,
+    by: Answer = NOBODY,
+    marks = 0,
+  ): void {
+    const { state, holders, delivery, random } = this.options;
+    const { tasks } = state;
+    if (tasks.kind[slot] === Kind.result)
+      return this.giveBack(slot, now, now + (retryAfterMs || delivery.backoffInitialMs), true);
+    const attempts = holders.attempts(slot) + 1;
+    if (attempts >= this.mostAttempts(slot)) return this.giveUp(slot, 'attempts', error, now, by);
+    const initialMs = factsOf(state, slot).backoffMs || delivery.backoffInitialMs;
+    const pause =
+      retryAfterMs || backoff(attempts, { initialMs, maxMs: delivery.backoffMaxMs }, random.float());
+    this.failures.set(tasks.order[slot]!, clipped(error));
+    this.giveBack(slot, now, now + pause, true, marks);
+  }
+
+  /**
+   * The worker that had the task was lost, because of the `killer` if that is known. That counts as an attempt, unless
+   * another task is to blame or earlier workers had lived longer or shorter with this one. What may have killed two
+   * workers becomes a suspect, and so does what has only one attempt left.
+   */
+  lose(slot: number, killer: Suspect | undefined, now: number): void {
+    const { state, holders, trials, shard } = this.options;
+    const { tasks } = state;
+    const flags = tasks.flags[slot]!;
+    const livedMs = now - holders.since(slot);
+    const task = { shard, order: tasks.order[slot]! };
+    const isKiller = killer && killer.shard === shard && killer.order === task.order;
+    const isAlike = killer ? undefined : trials.compare(task, livedMs, (flags & Flag.suspect) !== 0);
+    const counts = (isKiller ?? isAlike) !== false;
+    const most = this.mostAttempts(slot);
+    const left = most - holders.attempts(slot) - (counts ? 1 : 0);
+    const isSuspect = (isAlike ?? (flags & Flag.lost) !== 0) || left <= 1;
+    const marks = isSuspect && livedMs < HARMLESS_MS ? Flag.lost | Flag.suspect : Flag.lost;
+    // What must not be tried twice is not tried twice, whoever is to blame.
+    if (counts || most === 1 || tasks.kind[slot] !== Kind.task) this.retry(slot, LOST, 0, now, NOBODY, marks);
+    else this.giveBack(slot, now, 0, false, marks);
+  }
+
+  private mostAttempts(slot: number): number {
+    const { state, delivery } = this.options;
+    const { flags, batch, offset } = state.tasks;
+    if (flags[slot]! & Flag.once) return 1;
+    return entryMaxAttempts(state.batches.bytes(batch[slot]!), offset[slot]!) || delivery.maxAttempts;
+  }
+
+  /** Puts the task back into its mailbox. If it was delivered too often to get another lease, gives it up. */
+  giveBack(slot: number, now: number, notBefore = 0, counts = false, marks = 0): void {
+    const { state, journal, holders, recorder } = this.options;
+    const deliveries = holders.delivery(slot);
+    if (deliveries >= MOST_DELIVERIES)
+      return this.giveUp(slot, 'attempts', `it came back from ${MOST_DELIVERIES} deliveries`, now);
+    const { order, tag } = state.tasks;
+    journal.record.release(order[slot]!, tag[slot]!, slot, deliveries, notBefore, counts, marks);
+    journal.touch();
+    recorder.record(
+      slot,
+      notBefore > now ? TaskState.DELAYED : TaskState.QUEUED,
+      counts ? this.failureOf(slot) : '',
+    );
+    this.withhold(slot, marks & Flag.lost ? Decided.lost : Decided.returning, now);
+  }
+
+  /** Makes the task a dead letter, and tells its requester, with the answer of its worker. */
+  giveUp(slot: number, reason: DeathReason, error: string, now: number, by: Answer = NOBODY): void {
+    const { state, journal, parcels, holders, recorder, metrics } = this.options;
+    const { tasks } = state;
+    if (tasks.kind[slot] === Kind.result) return this.finishSilently(slot, Outcome.expired, now);
+    const expired = reason === 'deadline' || reason === 'retention';
+    const outcome = expired ? Outcome.expired : Outcome.failed;
+    if (tasks.flags[slot]! & Flag.once)
+      return this.finish(slot, outcome, by.executor, error, by.payload, now);
+    const counts = !expired;
+    journal.record.kill(
+      tasks.order[slot]!,
+      tasks.tag[slot]!,
+      slot,
+      holders.delivery(slot),
+      reason,
+      failureText(error, by, by.executor || (holders.isHeld(slot) ? holders.executor(slot) : '')),
+      counts,
+    );
+    const attempts = holders.attempts(slot) + (counts ? 1 : 0);
+    parcels.answer(slot, outcome, by.executor, error, by.payload, now, attempts);
+    journal.touch();
+    recorder.record(slot, TaskState.DEAD, error, by.executor);
+    this.withhold(slot, Decided.ending, now);
+    metrics.dead.of(reason).add();
+    const type = this.typeOf(slot);
+    if (expired) type.expired.add();
+    else type.failed.add();
+    type.dead.add();
+  }
+
+  /** Sends a result of an {@link awaited} task. It is the last one if `outcome` is not 0. */
+  resolve(id: string, awaited: Awaited, outcome: number, result: Uint8Array, now: number): void {
+    const { journal, parcels, metrics } = this.options;
+    const { mailbox, type, requester, acceptedAt, deliveredAt } = awaited;
+    const counted = metrics.taskTypes.of(type);
+    if (outcome === Outcome.succeeded) this.completed(counted, now, acceptedAt, deliveredAt);
+    else if (outcome === Outcome.failed) counted.failed.add();
+    else if (outcome === Outcome.cancelled) counted.cancelled.add();
+    const ends = outcome !== 0;
+    if (ends) journal.record.resolved(id, mailbox, outcome);
+    parcels.result(requester, type, result, now);
+    journal.touch();
+    if (!ends) return;
+    const key = `${id}\n${mailbox}`;
+    this.answers.set(key, outcome);
+    journal.after(() => this.answers.delete(key));
+  }
+
+  /** Sends the task to another shard, in this parcel. Here it ends with this outcome. */
+  send(slot: number, outcome: number, parcel: Omit<Posting, 'number'>, now: number): void {
+    const { state, journal, parcels } = this.options;
+    journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
+    parcels.send(parcel, now);
+    journal.touch();
+    this.withhold(slot, Decided.moving, now);
+  }
+
+  private leave(slot: number, outcome: number, now: number): boolean {
+    const { decisions, holders } = this.options;
+    if (holders.isHeld(slot) || decisions.decided[slot] !== Decided.nothing) return false;
+    this.finishSilently(slot, outcome, now);
+    return true;
+  }
+
+  private finish(
+    slot: number,
+    outcome: number,
+    executor: string,
+    error: string,
+    answer: ResultPayload | undefined,
+    now: number,
+  ): void {
+    const { state, holders, journal, parcels, recorder } = this.options;
+    journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
+    parcels.answer(slot, outcome, executor, error, answer, now, holders.attempts(slot) + 1);
+    journal.touch();
+    recorder.record(slot, endedState(outcome), error, executor);
+    this.withhold(slot, Decided.ending, now);
+  }
+
+  /** Keeps the task from everybody until the decision is in the log. */
+  private withhold(slot: number, decided: number, now: number): void {
+    const { decisions, holders } = this.options;
+    decisions.decided[slot] = decided;
+    holders.letGo(slot, now);
+  }
+
+  /** Counts a completed task. Unknown times are 0. */
+  private completed(type: TaskTypeMetrics, now: number, acceptedAt = 0, deliveredAt = 0): void {
+    type.completed.add();
+    if (deliveredAt > 0) type.duration.observe((now - deliveredAt) / 1000);
+    if (acceptedAt > 0) this.options.metrics.endToEnd.observe((now - acceptedAt) / 1000);
+  }
+
+  private typeOf(slot: number): TaskTypeMetrics {
+    const { state, metrics } = this.options;
+    return metrics.taskTypes.of(state.types.text(state.tasks.type[slot]!));
+  }
+}
+
+/** The text of a dead letter. Its error includes the payload of the failure, if that is text. */
+function failureText(error: string, { payload, stack = '' }: Answer, executor: string): string {
+  const details = payload ? answerText(payload) : '';
+  const message = [error, details].filter((part) => part !== '').join('\n');
+  return writeFailure({ error: message, executor: bareName(executor), stack });
+}

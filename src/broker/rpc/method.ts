@@ -1,0 +1,82 @@
+import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
+import { toBinary } from '@bufbuild/protobuf';
+import { decode } from '../../wire/codec/decode.ts';
+
+/** Converts values to and from the bytes that brokers send to each other. */
+export interface Codec<T> {
+  write(value: T): Uint8Array;
+  /** Throws HubError if the bytes can't be read. */
+  read(bytes: Buffer): T;
+}
+
+/** A kind of question that brokers ask each other. */
+export interface Question<Request, Response> {
+  /** Must be the same on all brokers. */
+  readonly name: string;
+  readonly request: Codec<Request>;
+  readonly response: Codec<Response>;
+}
+
+/** A request about one namespace. */
+export interface Scoped<T> {
+  /** '' is the default one. */
+  readonly namespace: string;
+  readonly request: T;
+}
+
+/**
+ * Adds the namespace to requests: `0 | u8 length | namespace | request`. For the default namespace, a request is
+ * unchanged. It never begins with 0, because protobuf has no field with that number.
+ */
+export function scoped<T>(codec: Codec<T>): Codec<Scoped<T>> {
+  return {
+    write({ namespace, request }) {
+      const bytes = codec.write(request);
+      if (namespace === '') return bytes;
+      const name = Buffer.from(namespace);
+      return Buffer.concat([Buffer.of(0, name.length), name, bytes]);
+    },
+    read(bytes) {
+      if (bytes[0] !== 0) return { namespace: '', request: codec.read(bytes) };
+      const start = 2 + (bytes[1] ?? 0);
+      return { namespace: bytes.toString('utf8', 2, start), request: codec.read(bytes.subarray(start)) };
+    },
+  };
+}
+
+/** A protobuf message, unchanged. */
+export function message<Desc extends DescMessage>(schema: Desc): Codec<MessageShape<Desc>> {
+  return {
+    write: (value) => toBinary(schema, value),
+    read: (bytes) => decode(schema, bytes),
+  };
+}
+
+/** A text, as UTF-8. */
+export const text: Codec<string> = {
+  write: (value) => Buffer.from(value),
+  read: (bytes) => bytes.toString(),
+};
+
+/** For questions that need no answer. */
+export const nothing: Codec<undefined> = { write: () => Buffer.alloc(0), read: () => undefined };
+
+/** The question that corresponds to a method of a service, with the same messages. */
+export function questionOf<I extends DescMessage, O extends DescMessage>(method: {
+  readonly name: string;
+  readonly input: I;
+  readonly output: O;
+}): Question<MessageShape<I>, MessageShape<O>> {
+  const { name, input, output } = method;
+  return { name, request: message(input), response: message(output) };
+}
+
+/** Like {@link questionOf}, but about one namespace. */
+export function scopedQuestionOf<I extends DescMessage, O extends DescMessage>(method: {
+  readonly name: string;
+  readonly input: I;
+  readonly output: O;
+}): Question<Scoped<MessageShape<I>>, MessageShape<O>> {
+  const question = questionOf(method);
+  return { ...question, request: scoped(question.request) };
+}

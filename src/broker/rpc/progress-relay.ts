@@ -1,0 +1,192 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import type { Cluster } from '../../cluster/cluster.ts';
+import type { Clock } from '../../std/clock.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { decode } from '../../wire/codec/decode.ts';
+import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { SpanReader } from '../../wire/codec/bounded-reader.ts';
+import type { Progress } from '../owner/consumer.ts';
+import type { Codec } from './method.ts';
+import { nothing, text } from './method.ts';
+import type { BrokersQuestion, Router } from './router.ts';
+
+/** The approximate maximum size of a batch, in bytes. */
+const BATCH_BYTES = 1024 * 1024;
+/** How many bytes may wait for one broker. Anything more is dropped. */
+const WAITING_BYTES = 8 * 1024 * 1024;
+/** How long a broker has to accept a batch, in milliseconds. */
+const TIMEOUT_MS = 1000;
+/** How long a broker without listeners is left out, in milliseconds. */
+const DEAF_MS = 1000;
+
+/**
+ * Who gets a piece of progress:
+ * - `requester`: the publisher, or if it is not connected, the requester's other sessions; and listeners
+ * - `listeners`: only those who listen to the requester's tasks
+ * - `all`: everybody who listens to anything, because the task is unknown
+ */
+export type Audience = (typeof AUDIENCES)[number];
+const AUDIENCES = ['requester', 'listeners', 'all'] as const;
+
+/** Progress on its way to another broker. */
+export interface Posted {
+  /** The session that published the task, or ''. */
+  readonly origin: string;
+  readonly audience: Audience;
+  readonly progress: Progress;
+}
+
+/** Receives progress from other brokers. */
+export interface Recipient {
+  take(posted: Posted): void;
+  /** Whether anybody here listens to the progress of an agent's tasks. */
+  readonly listening: boolean;
+}
+
+interface Route {
+  /** The latest progress of each task. */
+  readonly waiting: Map<string, Buffer>;
+  bytes: number;
+  inFlight: boolean;
+  scheduled: boolean;
+}
+
+/**
+ * Sends progress to other brokers: to those where somebody listens, or where the publisher may be. Best effort: while
+ * one batch is on its way to a broker, the next one gathers, with only the latest progress of each task.
+ */
+export class ProgressPost {
+  private readonly cluster: Cluster;
+  private readonly clock: Clock;
+  private readonly question: BrokersQuestion<readonly Buffer[], boolean>;
+  private readonly announcement: BrokersQuestion<string, undefined>;
+  private readonly routes = new Map<string, Route>();
+  private readonly deafUntil = new Map<string, number>();
+
+  constructor(router: Router, recipient: Recipient) {
+    const { cluster, clock } = router.options;
+    this.cluster = cluster;
+    this.clock = clock;
+    this.question = router.toBrokers(
+      { name: 'Progress', request: batch, response: flag },
+      (entries, done) => {
+        for (const entry of entries) recipient.take(readPosted(entry));
+        done(undefined, recipient.listening);
+      },
+    );
+    this.announcement = router.toBrokers(
+      { name: 'ProgressIsHeard', request: text, response: nothing },
+      (broker, done) => {
+        this.deafUntil.delete(broker);
+        done(undefined, undefined);
+      },
+    );
+  }
+
+  /** Tells the other brokers that somebody has started to listen here. */
+  announce(): void {
+    const { self } = this.cluster;
+    for (const { id } of this.cluster.members()) {
+      if (id !== self) this.announcement.of(id, self, TIMEOUT_MS, () => {});
+    }
+  }
+
+  /**
+   * Sends progress to all other brokers where somebody may listen. It also goes to `broker`, or, if the publisher may
+   * be anywhere, to all brokers, even if nobody listens there.
+   */
+  post(posted: Posted, to: { readonly everywhere: boolean; readonly broker: string | undefined }): void {
+    const { self } = this.cluster;
+    const now = this.clock.now();
+    let entry: Buffer | undefined;
+    for (const { id } of this.cluster.members()) {
+      const deaf = (this.deafUntil.get(id) ?? 0) > now;
+      if (id === self || (deaf && !to.everywhere && id !== to.broker)) continue;
+      this.add(id, posted.progress, (entry ??= writePosted(posted)));
+    }
+  }
+
+  private add(broker: string, { to, taskId }: Progress, entry: Buffer): void {
+    let route = this.routes.get(broker);
+    if (!route)
+      this.routes.set(broker, (route = { waiting: new Map(), bytes: 0, inFlight: false, scheduled: false }));
+    const key = `${to ?? ''}\n${taskId ?? ''}`;
+    const former = route.waiting.get(key)?.length ?? 0;
+    if (route.bytes - former + entry.length > WAITING_BYTES) return;
+    route.bytes += entry.length - former;
+    route.waiting.set(key, entry);
+    this.schedule(broker, route);
+  }
+
+  private schedule(broker: string, route: Route): void {
+    if (route.inFlight || route.scheduled) return;
+    route.scheduled = true;
+    this.clock.soon(() => {
+      route.scheduled = false;
+      this.send(broker, route);
+    });
+  }
+
+  private send(broker: string, route: Route): void {
+    const entries: Buffer[] = [];
+    let bytes = 0;
+    for (const [key, entry] of route.waiting) {
+      if (entries.length > 0 && bytes + entry.length > BATCH_BYTES) break;
+      route.waiting.delete(key);
+      entries.push(entry);
+      bytes += entry.length;
+    }
+    route.bytes -= bytes;
+    if (entries.length === 0) return;
+    route.inFlight = true;
+    this.question.of(broker, entries, TIMEOUT_MS, (error, listening) => {
+      route.inFlight = false;
+      if (!error && !listening) this.deafUntil.set(broker, this.clock.now() + DEAF_MS);
+      if (error && !this.cluster.isLive(broker)) {
+        this.routes.delete(broker);
+        this.deafUntil.delete(broker);
+      } else if (route.waiting.size > 0) this.schedule(broker, route);
+    });
+  }
+}
+
+/** `u8 audience | origin | Progress`. The origin follows its length in 32 bits. */
+function writePosted({ origin, audience, progress }: Posted): Buffer {
+  const writer = new ByteWriter(256);
+  writer.u8(AUDIENCES.indexOf(audience));
+  writer.longText(origin);
+  writer.bytes(toBinary(ProgressSchema, create(ProgressSchema, progress)));
+  return writer.take();
+}
+
+function readPosted(entry: Buffer): Posted {
+  const reader = new SpanReader('progress from another broker');
+  reader.open(entry, 0, entry.length);
+  const audience = AUDIENCES[reader.u8()] ?? 'listeners';
+  const origin = reader.longText();
+  return { audience, origin, progress: decode(ProgressSchema, entry.subarray(reader.at)) };
+}
+
+/** Entries, each preceded by its length in 32 bits. */
+const batch: Codec<readonly Buffer[]> = {
+  write(entries) {
+    const writer = new ByteWriter(entries.reduce((sum, { length }) => sum + 4 + length, 0));
+    for (const entry of entries) {
+      writer.u32(entry.length);
+      writer.bytes(entry);
+    }
+    return writer.take();
+  },
+  read(bytes) {
+    const reader = new SpanReader('progress from another broker');
+    reader.open(bytes, 0, bytes.length);
+    const entries: Buffer[] = [];
+    while (!reader.done) {
+      const length = reader.u32();
+      const at = reader.skip(length);
+      entries.push(bytes.subarray(at, at + length));
+    }
+    return entries;
+  },
+};
+const flag: Codec<boolean> = { write: (value) => Buffer.of(value ? 1 : 0), read: ([value]) => value === 1 };

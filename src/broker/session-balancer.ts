@@ -1,0 +1,116 @@
+import type { Member } from '../cluster/cluster.ts';
+import type { Berth, Steering } from '../core/placement/session-affinity.ts';
+import { homeOf, overflow } from '../core/placement/session-affinity.ts';
+import type { Clock, Random } from '../std/clock.ts';
+import type { Broker } from './broker.ts';
+import type { EdgeSession } from './sessions/registry.ts';
+
+/** The share of the sessions to be moved that is asked at a time, so that they don't all reconnect at once. */
+const SHARE = 0.1;
+/** How long a session is left alone after it was asked, in milliseconds, wherever it is by then. */
+const REST_MS = 30_000;
+/** How long a new session is left alone, in milliseconds. */
+const SETTLED_MS = 2_000;
+/** This many tasks between two looks count as much as an attachment for where a session belongs. */
+const TASKS = 1000;
+const REASON = 'another broker serves this session better';
+
+/** Options of {@link Helm}. */
+export interface HelmOptions {
+  readonly broker: Broker;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly mode: Steering;
+}
+
+/**
+ * Sends sessions to the brokers that serve them best: the owner of most of what they are attached to and publish to, or
+ * one that has less to do. This only affects speed, because everything works through any broker.
+ */
+export class Helm {
+  private readonly options: HelmOptions;
+  private readonly asked = new Map<string, number>();
+
+  constructor(options: HelmOptions) {
+    this.options = options;
+  }
+
+  /** Checks whether sessions should be elsewhere, and asks some of them to go. */
+  look(): void {
+    const { broker, clock, mode } = this.options;
+    if (mode === 'stay' || broker.phase !== 'ready') return;
+    const now = clock.now();
+    for (const [session, at] of this.asked) if (now - at > REST_MS) this.asked.delete(session);
+    const addresses = new Map(
+      broker.others().flatMap(({ id, address }) => (address === '' ? [] : [[id, address] as const])),
+    );
+    if (addresses.size === 0) return;
+    const movable = [...broker.sessions.values()].filter(
+      ({ connected, stays, session, startedAt }) =>
+        connected && !stays && !this.asked.has(session) && now - startedAt > SETTLED_MS,
+    );
+    const homeless = mode === 'owner' ? this.sendHome(movable, addresses) : movable;
+    this.level(homeless, addresses);
+  }
+
+  /** Asks sessions to go whose home is elsewhere. Returns those that have no home. */
+  private sendHome(sessions: readonly EdgeSession[], addresses: ReadonlyMap<string, string>): EdgeSession[] {
+    const homeless: EdgeSession[] = [];
+    const away: [EdgeSession, string][] = [];
+    for (const session of sessions) {
+      const ties = this.tiesOf(session);
+      const address = addresses.get(homeOf(this.options.broker.id, ties) ?? '');
+      if (address !== undefined) away.push([session, address]);
+      else if (ties.size === 0) homeless.push(session);
+    }
+    for (const [session, address] of away.slice(0, atATime(away.length))) this.ask(session, address);
+    return homeless;
+  }
+
+  /** Asks some sessions to go to a broker that has less to do. */
+  private level(sessions: readonly EdgeSession[], addresses: ReadonlyMap<string, string>): void {
+    const { broker, random, mode } = this.options;
+    const others = broker.others().filter(({ id }) => addresses.has(id));
+    const excess = overflow(
+      mode,
+      this.berth(broker.id),
+      others.map(({ id }: Member) => this.berth(id)),
+    );
+    const address = excess && addresses.get(excess.to);
+    if (address === undefined) return;
+    const count = atATime(Math.ceil(broker.sessions.size * excess!.share));
+    const from = Math.floor(random.float() * Math.max(1, sessions.length - count));
+    for (const session of sessions.slice(from, from + count)) this.ask(session, address);
+  }
+
+  private berth(id: string): Berth {
+    const { broker } = this.options;
+    const vitals = broker.cluster.vitals(id);
+    const sessions = id === broker.id ? broker.sessions.size : (vitals?.sessions ?? 0);
+    return { id, loadScore: vitals?.loadScore ?? 0, sessions };
+  }
+
+  /** How much ties the session to each broker: its attachments, and the tasks that it has sent and received lately. */
+  private tiesOf(session: EdgeSession): Map<string, number> {
+    const { cluster } = this.options.broker;
+    const ties = new Map<string, number>();
+    const add = (shard: number, weight: number): void => {
+      const broker = cluster.claim(shard)?.broker;
+      if (broker !== undefined) ties.set(broker, (ties.get(broker) ?? 0) + weight);
+    };
+    for (const { shard } of session.seats()) add(shard, 1);
+    session.traffic().forEach((tasks, shard) => {
+      if (tasks >= TASKS) add(shard, tasks / TASKS);
+    });
+    return ties;
+  }
+
+  private ask(session: EdgeSession, address: string): void {
+    this.asked.set(session.session, this.options.clock.now());
+    session.goAway(REASON, 0, false, address);
+  }
+}
+
+function atATime(count: number): number {
+  return count === 0 ? 0 : Math.max(1, Math.ceil(count * SHARE));
+}

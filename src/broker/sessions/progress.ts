@@ -1,0 +1,175 @@
+import { isIn, namespaceOf } from '../../core/namespace.ts';
+import { replyMailbox } from '../../core/mailbox-name.ts';
+import type { Metrics } from '../../obs/metrics.ts';
+import type { Clock } from '../../std/clock.ts';
+import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Lease } from '../../wire/native/lease.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import { addresseeOf, factsOf, originOf } from '../owner/task-fields.ts';
+import type { Owner } from '../owner/owner.ts';
+import type { Progress } from '../owner/consumer.ts';
+import type { Posted, ProgressPost } from '../rpc/progress-relay.ts';
+import type { Sessions } from './registry.ts';
+
+/** Number of tasks whose latest progress is remembered, for those who look up a task. */
+const REMEMBERED = 10_000;
+/** If reports are large, as many are remembered as fit into this many bytes. */
+const REMEMBERED_BYTES = 32 * 1024 * 1024;
+
+/** Receives the progress of tasks that an agent has asked for. */
+export type ProgressListener = (progress: Progress) => void;
+
+/** Access to other brokers. */
+export interface Elsewhere {
+  readonly post: ProgressPost;
+  /** The broker that serves the mailbox, if one does. */
+  readonly brokerOf: (mailbox: string) => string | undefined;
+}
+
+/**
+ * Passes progress on to whoever asked for the task: the session that published it, or if that is not connected, all
+ * sessions of the requester. Best effort: only the latest progress of each task is kept, and only for a while.
+ */
+export class ProgressDesk {
+  private readonly sessions: Sessions;
+  private readonly ownerOf: (mailbox: string) => Owner | undefined;
+  private readonly clock: Clock;
+  private readonly metrics: Metrics;
+  private readonly listeners = new Map<string, Set<ProgressListener>>();
+  private readonly newest = new RecentKeys<Progress>(REMEMBERED, weightOf);
+  private elsewhere: Elsewhere | undefined;
+
+  constructor(
+    sessions: Sessions,
+    ownerOf: (mailbox: string) => Owner | undefined,
+    clock: Clock,
+    metrics: Metrics,
+  ) {
+    this.sessions = sessions;
+    this.ownerOf = ownerOf;
+    this.clock = clock;
+    this.metrics = metrics;
+  }
+
+  /** Also passes progress to other brokers from now on. */
+  join(elsewhere: Elsewhere): void {
+    this.elsewhere = elsewhere;
+  }
+
+  /** Passes on the report of a worker. Throws HubError if it does not hold the lease. */
+  report(owner: Owner, lease: Lease, session: string, update: ProgressUpdate): void {
+    const slot = owner.holders.held(lease, session);
+    const facts = factsOf(owner.state, slot);
+    this.pass(
+      {
+        taskId: facts.id,
+        to: addresseeOf(owner.state, slot),
+        requester: facts.requester,
+        executor: owner.holders.executor(slot),
+        percent: Math.min(update.percent, 100),
+        message: update.message,
+        payload: update.payload,
+        contentType: update.contentType,
+        updatedAtMs: milliseconds(this.clock.now()),
+      },
+      originOf(owner.state, slot),
+    );
+  }
+
+  /** Passes progress on. `origin` is the session that published the task, or ''. */
+  pass(progress: Progress, origin: string): void {
+    this.metrics.progress.add();
+    // Copied, because the payload is a view of the frame that brought it.
+    const kept = { ...progress, payload: Buffer.from(progress.payload ?? []) };
+    this.newest.set(`${progress.to ?? ''}\n${progress.taskId ?? ''}`, kept);
+    const { requester = '' } = progress;
+    if (requester === '') return;
+    this.tellListeners(progress);
+    const publisher = origin === '' ? undefined : this.sessions.get(origin);
+    const connected = publisher?.connected === true;
+    if (connected) publisher.tell(progress);
+    else this.tellRequester(requester, progress);
+    const { elsewhere } = this;
+    if (!elsewhere) return;
+    const audience = connected ? 'listeners' : 'requester';
+    const broker = connected ? undefined : elsewhere.brokerOf(replyMailbox(requester));
+    elsewhere.post.post({ progress, origin, audience }, { everywhere: !connected && origin !== '', broker });
+  }
+
+  /**
+   * Passes on progress of an unknown task to everybody in the namespace who listens. `to` must include the namespace,
+   * too.
+   */
+  passToAll(namespace: string, progress: Progress): void {
+    this.metrics.progress.add();
+    this.tellAll(namespace, progress);
+    const posted = { progress, origin: '', audience: 'all' } as const;
+    this.elsewhere?.post.post(posted, { everywhere: false, broker: undefined });
+  }
+
+  /** Receives progress from another broker. */
+  take({ progress, origin, audience }: Posted): void {
+    if (audience === 'all') return this.tellAll(namespaceOf(progress.to ?? ''), progress);
+    this.tellListeners(progress);
+    if (audience === 'listeners') return;
+    const publisher = origin === '' ? undefined : this.sessions.get(origin);
+    // The session's own broker gets this as well.
+    if (publisher?.connected && !this.sessions.isHere(origin)) return;
+    if (publisher?.connected) publisher.tell(progress);
+    else this.tellRequester(progress.requester ?? '', progress);
+  }
+
+  get listening(): boolean {
+    return this.listeners.size > 0;
+  }
+
+  /**
+   * Tells all sessions of the requester, if their mailbox is served here. For tasks whose publisher is not known to be
+   * connected.
+   */
+  private tellRequester(requester: string, progress: Progress): void {
+    const mailbox = replyMailbox(requester);
+    const owner = this.ownerOf(mailbox);
+    if (!owner) return;
+    const { state, subscriptions } = owner;
+    const id = state.mailboxes.find(mailbox);
+    for (const { sink } of [...subscriptions.workers(id), ...subscriptions.listeners(id)])
+      sink.tell(progress);
+  }
+
+  private tellListeners(progress: Progress): void {
+    for (const listener of this.listeners.get(progress.requester ?? '') ?? []) listener(progress);
+  }
+
+  private tellAll(namespace: string, progress: Progress): void {
+    for (const [requester, listeners] of this.listeners) {
+      if (isIn(namespace, requester)) for (const listener of listeners) listener(progress);
+    }
+  }
+
+  /**
+   * Calls the listener with the progress of all tasks that the agent has asked for. The returned function ends this.
+   */
+  listen(requester: string, listener: ProgressListener): () => void {
+    let listeners = this.listeners.get(requester);
+    if (!listeners) this.listeners.set(requester, (listeners = new Set()));
+    if (this.listeners.size === 1 && listeners.size === 0) this.elsewhere?.post.announce();
+    listeners.add(listener);
+    return () => {
+      listeners.delete(listener);
+      if (listeners.size === 0 && this.listeners.get(requester) === listeners)
+        this.listeners.delete(requester);
+    };
+  }
+
+  /** The latest progress of a task, if it is remembered. */
+  of(mailbox: string, taskId: string): Progress | undefined {
+    return this.newest.get(`${mailbox}\n${taskId}`);
+  }
+}
+
+function weightOf({ payload, message }: Progress): number {
+  const bytes = (payload?.length ?? 0) + (message?.length ?? 0);
+  return Math.max(1, (bytes * REMEMBERED) / REMEMBERED_BYTES);
+}

@@ -1,0 +1,86 @@
+import type { StoredEntries } from '../../core/shard/recent-duplicates.ts';
+import { DuplicateStatus } from '../../core/shard/recent-duplicates.ts';
+import { orderOf } from '../../core/shard/task-table.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
+import { SpanReader } from '../../wire/codec/bounded-reader.ts';
+import type { Owner } from '../owner/owner.ts';
+import type { Codec } from '../rpc/method.ts';
+import type { Router, ShardQuestion } from '../rpc/router.ts';
+
+/** How long an acknowledgement waits for the owner's answer, in milliseconds. */
+const TIMEOUT_MS = 1000;
+
+/** Asks the owner of a shard, on whichever broker it is, which entries of a record it dropped as duplicates. */
+export class DuplicateChecks {
+  private readonly router: Router;
+  private readonly question: ShardQuestion<StoredEntries, readonly DuplicateStatus[]>;
+
+  constructor(router: Router, ownerOf: (shard: number) => Owner | undefined) {
+    this.router = router;
+    this.question = router.aboutShards(
+      { name: 'DuplicateChecks', request: storedEntries, response: statuses },
+      true,
+      ({ sequence, tag, indexes }, [shard], done) => {
+        const owner = ownerOf(shard!)!;
+        owner.catchUp.to(sequence, () => {
+          const statusOf = (index: number): DuplicateStatus =>
+            owner.duplicates.statusOf(orderOf(sequence, index), tag);
+          done(undefined, indexes.map(statusOf));
+        });
+      },
+    );
+  }
+
+  /**
+   * Calls `done` once, with the status of each entry. The list is empty if the shard has no owner, or if the owner is
+   * too slow or of a version that can't answer.
+   */
+  check(shard: number, entries: StoredEntries, done: (statuses: readonly DuplicateStatus[]) => void): void {
+    if (!this.hasOwner(shard)) return done([]);
+    let isPending = true;
+    const finish = (answer: readonly DuplicateStatus[]): void => {
+      if (!isPending) return;
+      isPending = false;
+      timeout.cancel();
+      done(answer);
+    };
+    const timeout = this.router.options.clock.after(TIMEOUT_MS, () => finish([]));
+    this.question.ofShard(shard, entries, (_error, answer) => finish(answer ?? []));
+  }
+
+  private hasOwner(shard: number): boolean {
+    const { shards, cluster } = this.router.options;
+    if (shards.owner(shard)) return true;
+    const claim = cluster.claim(shard);
+    return claim !== undefined && cluster.isLive(claim.broker);
+  }
+}
+
+/** `f64 sequence | u32 tag | u16 index …` */
+const storedEntries: Codec<StoredEntries> = {
+  write({ sequence, tag, indexes }) {
+    const writer = new ByteWriter(12 + 2 * indexes.length);
+    writer.f64(sequence);
+    writer.u32(tag);
+    for (const index of indexes) writer.u16(index);
+    return writer.take();
+  },
+  read(bytes) {
+    const reader = new SpanReader('a duplicate check from another broker');
+    reader.open(bytes, 0, bytes.length);
+    const sequence = reader.f64();
+    const tag = reader.u32();
+    const indexes: number[] = [];
+    while (!reader.done) indexes.push(reader.u16());
+    return { sequence, tag, indexes };
+  },
+};
+
+/** One byte for each status. */
+const statuses: Codec<readonly DuplicateStatus[]> = {
+  write: (values) => Uint8Array.from(values),
+  read: (bytes) =>
+    Array.from(bytes, (byte) =>
+      byte === DuplicateStatus.created || byte === DuplicateStatus.duplicate ? byte : DuplicateStatus.unknown,
+    ),
+};

@@ -1,0 +1,311 @@
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { create, fromBinary } from '@bufbuild/protobuf';
+import { lane, laneOf, MAX_SPREAD } from '../../core/placement/rules.ts';
+import { capabilityMailbox, home, livingMailbox } from '../../core/mailbox-name.ts';
+import type { Death, ShardState } from '../../core/shard/state.ts';
+import { Outcome } from '../../core/shard/state.ts';
+import { checkQualified } from '../../core/namespace.ts';
+import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
+import type { Clock } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/native/task-scan.ts';
+import type { TaskView as ViewMessage, TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry.ts';
+import { readFailure } from '../../wire/records/failure-text.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import { endedState } from '../../wire/native/task-state.ts';
+import { addresseeOf, factsOf } from '../owner/task-fields.ts';
+import { causeOf } from './wait-reason.ts';
+import { Decided } from '../owner/uncommitted.ts';
+import type { Owner } from '../owner/owner.ts';
+import type { ProgressDesk } from '../sessions/progress.ts';
+
+/** A task, as the API shows it. */
+export type TaskView = MessageInitShape<typeof TaskViewSchema>;
+
+/** Finds the owner of a mailbox. Throws HubError `unavailable` if it is not on this broker. */
+export interface Serving {
+  servedHere(mailbox: string): Owner;
+}
+
+/** The shards that are searched. */
+export interface Searched {
+  readonly owners: readonly Owner[];
+}
+
+/** What is known about tasks outside their shard. */
+export interface Beside {
+  readonly progress: Pick<ProgressDesk, 'of'>;
+}
+
+/** Number of slots that a search looks at before others have their turn. */
+const SLICE = 20_000;
+
+const CAPABILITY = capabilityMailbox('');
+
+/**
+ * A task that was found: live or a dead letter, or ended with an outcome (0 if the outcome is no longer known). `kept`
+ * is the slot of its result, if that is kept.
+ */
+export type Found =
+  | { readonly owner: Owner; readonly slot: number }
+  | { readonly owner: Owner; readonly outcome: number; readonly kept?: number };
+
+/**
+ * Finds a task by mailbox and id in any of these shards, wherever the mailbox lives now. Throws HubError `invalid` if
+ * either is not valid.
+ */
+export function findTaskIn(owners: readonly Owner[], mailbox: string, id: string): Found | undefined {
+  checkTaskId(id);
+  checkQualified(mailbox, 'mailbox');
+  const hash = new Uint32Array(4);
+  // All shards of a cluster have the same key.
+  if (owners[0]) taskHash(owners[0].idKey, livingMailbox(mailbox), id, hash);
+  let ended: Found | undefined;
+  for (const owner of owners) {
+    const { slot, outcome } = lookUp(owner.state, hash);
+    if (slot !== NONE && owner.state.isKept(slot))
+      return { owner, outcome: keptResult(owner.state, slot).outcome, kept: slot };
+    if (slot !== NONE) return { owner, slot };
+    if (outcome !== undefined && outcome !== Outcome.moved) ended = { owner, outcome };
+  }
+  return ended;
+}
+
+/**
+ * {@link findTaskIn}, however its capability was split when the task came: a task that is held when the placement rules
+ * change stays in its former lane.
+ */
+export function findInLanes(owners: readonly Owner[], mailbox: string, id: string): Found | undefined {
+  let ended = findTaskIn(owners, mailbox, id);
+  const whole = wholeOf(mailbox);
+  if ((ended && 'slot' in ended) || !whole.startsWith(CAPABILITY)) return ended;
+  const lanes = Array.from({ length: MAX_SPREAD }, (_, number) => lane(whole, MAX_SPREAD, number));
+  for (const name of [whole, ...lanes]) {
+    const found = findTaskIn(owners, name, id);
+    if (!found || !('slot' in found)) ended ??= found;
+    // A publisher may have used the name of a lane.
+    else if (factsOf(found.owner.state, found.slot).to === whole) return found;
+  }
+  return ended;
+}
+
+/** Whether one of these owners has sent the task to another shard, which may not have it yet. */
+export function isSent(owners: readonly Owner[], mailbox: string, id: string): boolean {
+  const whole = wholeOf(mailbox);
+  const hash = new Uint32Array(4);
+  return owners.some(({ state, idKey }) =>
+    state.outbox.has((parcel) => {
+      if (wholeOf(parcel.mailbox) !== whole) return false;
+      taskHash(idKey, home(parcel.mailbox), id, hash);
+      return entryHash(parcel.entry, 0).every((word, index) => word === hash[index]);
+    }),
+  );
+}
+
+/** The mailbox that this one is a part of, if its capability is split, or belongs to. */
+function wholeOf(mailbox: string): string {
+  const of = home(mailbox);
+  return laneOf(of)?.base ?? of;
+}
+
+/** The slot of a task by its id hash. If the task has ended, `NONE` and its outcome. */
+function lookUp({ dedup }: ShardState, hash: Uint32Array): { slot: number; outcome: number | undefined } {
+  const entry = dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+  if (entry < 0) return { slot: NONE, outcome: undefined };
+  const slot = dedup.slot(entry);
+  return { slot, outcome: slot === NONE ? dedup.outcome(entry) : undefined };
+}
+
+/** What to search for. */
+export interface Wanted {
+  readonly id: string;
+  /** Whether the task may be in this mailbox. */
+  readonly fits: (mailbox: string) => boolean;
+  /** The search ends after this many. */
+  readonly most: number;
+}
+
+/** Finds live tasks by id. Looks at all tasks of all shards, a slice at a time. */
+export function searchTasks(
+  broker: Searched,
+  clock: Clock,
+  { id, fits, most }: Wanted,
+  found: (found: readonly Found[]) => void,
+): void {
+  checkTaskId(id);
+  const results: {
+    readonly owner: Owner;
+    readonly slot: number;
+    readonly order: number;
+    readonly tag: number;
+  }[] = [];
+  scanTasks(
+    broker,
+    clock,
+    (owner, slot) => {
+      const { tasks, mailboxes } = owner.state;
+      const { kind } = tasks;
+      if (kind[slot] !== Kind.task && kind[slot] !== Kind.schedule) return true;
+      if (factsOf(owner.state, slot).id !== id) return true;
+      if (!fits(mailboxes.name(tasks.mailbox[slot]!))) return true;
+      results.push({ owner, slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
+      return results.length < most;
+    },
+    // Some may have ended since, and their slots may belong to others.
+    () => found(results.filter(({ owner, slot, order, tag }) => owner.state.find(order, tag) === slot)),
+  );
+}
+
+/**
+ * Calls `visit` for every task, shard by shard, until it returns false, and then `done`. Other events are handled in
+ * between, so tasks that come or go meanwhile may be missed.
+ */
+export function scanTasks(
+  broker: Searched,
+  clock: Clock,
+  visit: (owner: Owner, slot: number) => boolean,
+  done: () => void,
+): void {
+  let shard = 0;
+  let slot = 0;
+  const step = (): void => {
+    for (let left = SLICE; left > 0; left--) {
+      const owner = broker.owners[shard];
+      if (!owner) return done();
+      if (slot >= owner.state.tasks.end) {
+        shard++;
+        slot = 0;
+      } else {
+        if (owner.state.tasks.state[slot] !== State.free && !visit(owner, slot)) return done();
+        slot++;
+      }
+    }
+    clock.soon(step);
+  };
+  step();
+}
+
+/** Cancels a task that was found. */
+export function cancelFound(
+  found: Found | undefined,
+  reason: string,
+  answer: (outcome: CancelOutcome) => void,
+): void {
+  if (!found) return answer(CancelOutcome.NOT_FOUND);
+  const cancelled =
+    'slot' in found && found.owner.cancel(found.slot, reason, () => answer(CancelOutcome.CANCELLED));
+  if (!cancelled) answer(CancelOutcome.TOO_LATE);
+}
+
+/** A task, as the API shows it. `whole`: with its content. */
+export function viewTask(
+  broker: Beside,
+  found: Found,
+  id: string,
+  mailbox: string,
+  now: number,
+  whole: boolean,
+): TaskView {
+  const { owner } = found;
+  if ('slot' in found) return viewSlot(broker, owner, found.slot, now, whole);
+  if (found.kept !== undefined) return viewSlot(broker, owner, found.kept, now, whole);
+  return { id, mailbox, state: endedState(found.outcome), shard: owner.shard };
+}
+
+/** The result of a task that was found, if it is kept. That of a dead letter says why it was given up. */
+export function resultOf(found: Found): Result | undefined {
+  const { state } = found.owner;
+  if (!('slot' in found)) return found.kept === undefined ? undefined : keptResult(state, found.kept);
+  const death = state.deaths.get(found.slot);
+  if (death === undefined) return undefined;
+  const { id, type, requester, contextId } = factsOf(state, found.slot);
+  const { error, executor } = readFailure(death.error);
+  const isLate = death.reason === 'deadline' || death.reason === 'retention';
+  return create(ResultSchema, {
+    taskId: id,
+    to: livingMailbox(addresseeOf(state, found.slot)),
+    type,
+    requester,
+    contextId,
+    outcome: isLate ? Outcome.expired : Outcome.failed,
+    error,
+    executor,
+    attempts: state.tasks.attempts[found.slot]!,
+    finishedAtMs: milliseconds(death.at),
+  });
+}
+
+function keptResult({ tasks, batches }: ShardState, slot: number): Result {
+  return fromBinary(ResultSchema, entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
+}
+
+/** A task that is live, dead, or has a kept result, as the API shows it. `whole`: with its content. */
+export function viewSlot(broker: Beside, owner: Owner, slot: number, now: number, whole: boolean): TaskView {
+  const { state } = owner;
+  const { tasks } = state;
+  const bytes = state.batches.bytes(tasks.batch[slot]!);
+  const body = entryBody(bytes, tasks.offset[slot]!);
+  const facts = factsOf(owner.state, slot);
+  const name = state.mailboxes.name(tasks.mailbox[slot]!);
+  const isKept = state.isKept(slot);
+  const death = isKept ? undefined : state.deaths.get(slot);
+  const holder = owner.holders.holderOf(slot);
+  const progress = broker.progress.of(addresseeOf(owner.state, slot), facts.id);
+  const taskState = stateOf(owner, slot, now);
+  const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
+  return {
+    id: facts.id,
+    mailbox: isKept ? livingMailbox(name) : name,
+    state: taskState,
+    ...(waits ? { waitsFor: causeOf(owner, slot, now) } : {}),
+    type: facts.type,
+    requester: facts.requester,
+    priority: priorityOf(tasks.priority[slot]!),
+    attempts: owner.holders.attempts(slot),
+    maxAttempts: entryMaxAttempts(bytes, tasks.offset[slot]!) || owner.endings.defaultMaxAttempts,
+    acceptedAtMs: milliseconds(tasks.accepted[slot]!),
+    notBeforeMs: tasks.state[slot] === State.queued ? milliseconds(tasks.notBefore[slot]!) : 0n,
+    deadlineMs: tasks.flags[slot]! & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,
+    sessionId: holder,
+    executor: owner.holders.executor(slot),
+    heldSinceMs: milliseconds(owner.holders.since(slot)),
+    payloadBytes: body.length,
+    shard: owner.shard,
+    ...(death ? viewDeath(death) : {}),
+    ...(progress ? { progress } : {}),
+    ...(tasks.kind[slot] === Kind.schedule ? { repeat: facts.repeat } : {}),
+    ...(whole && tasks.kind[slot] !== Kind.result ? { task: fromBinary(TaskSchema, body) } : {}),
+  };
+}
+
+function viewDeath({
+  reason,
+  error: text,
+  at,
+}: Death): Pick<ViewMessage, 'deadReason' | 'deadError' | 'deadStack' | 'executor' | 'deadAtMs'> {
+  const { error, executor, stack } = readFailure(text);
+  return { deadReason: reason, deadError: error, deadStack: stack, executor, deadAtMs: milliseconds(at) };
+}
+
+/** The state of a task in a slot. */
+export function stateOf(owner: Owner, slot: number, now: number): TaskState {
+  const { tasks } = owner.state;
+  if (owner.state.isKept(slot)) return endedState(keptResult(owner.state, slot).outcome);
+  if (tasks.state[slot] === State.dead) return TaskState.DEAD;
+  if (tasks.state[slot] === State.leased || owner.decisions.decided[slot] === Decided.leasing)
+    return TaskState.RUNNING;
+  return tasks.notBefore[slot]! > now && !owner.ready.has(slot) ? TaskState.DELAYED : TaskState.QUEUED;
+}
+
+/** Throws HubError `invalid` if this can't be the id of a task. */
+export function checkTaskId(id: string): void {
+  if (id === '') throw new HubError('invalid', 'task_id must not be empty', { field: 'task_id' });
+  if (Buffer.byteLength(id) > MAX_ID_BYTES) {
+    throw new HubError('invalid', `task_id must have at most ${MAX_ID_BYTES} bytes`, { field: 'task_id' });
+  }
+}

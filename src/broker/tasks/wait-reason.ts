@@ -1,0 +1,76 @@
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { Flag, State } from '../../core/shard/task-table.ts';
+import { takes } from '../../core/shard/subscription.ts';
+import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import { addresseeOf } from '../owner/task-fields.ts';
+import { Decided } from '../owner/uncommitted.ts';
+import type { Owner } from '../owner/owner.ts';
+
+/** What a task is waiting for, as the API shows it. */
+type Wait = MessageInitShape<typeof TaskWaitSchema>;
+
+/** Tasks ahead of it are counted up to this number. */
+const MOST_AHEAD = 100_000;
+
+/** What a live task is waiting for; `undefined` for a dead letter. */
+export function waitOf(owner: Owner, slot: number, now: number): Wait | undefined {
+  const { state, ready, subscriptions, decisions, holders, endings } = owner;
+  const { tasks, types } = state;
+  if (tasks.state[slot] === State.dead) return undefined;
+  const mailbox = addresseeOf(owner.state, slot);
+  if (decisions.decided[slot]! >= Decided.ending) return { cause: WaitCause.ENDING, mailbox };
+  const error = endings.failureOf(slot);
+  if (holders.isHeld(slot)) {
+    return {
+      cause: WaitCause.WORK,
+      mailbox,
+      error,
+      heldSinceMs: milliseconds(holders.since(slot)),
+      holderGone: !holders.consumer(slot) && holders.agentOf(holders.holderOf(slot), slot) === '',
+    };
+  }
+  const throttledMs = throttledFor(owner, slot, now);
+  const dueAt = ready.has(slot) ? 0 : tasks.notBefore[slot]!;
+  const untilMs = dueAt > now || throttledMs === Infinity ? dueAt : now + throttledMs;
+  const workers = subscriptions.workers(tasks.mailbox[slot]!);
+  const type = types.text(tasks.type[slot]!);
+  const willing = workers.filter((worker) => takes(worker, type));
+  return {
+    cause: causeOf(owner, slot, now),
+    mailbox,
+    error,
+    ahead: ready.has(slot) ? ready.ahead(slot, MOST_AHEAD) : 0,
+    workers: workers.length,
+    willing: willing.length,
+    credit: willing.reduce((sum, { free }) => sum + free, 0),
+    ...(untilMs > now ? { untilMs: milliseconds(untilMs) } : {}),
+  };
+}
+
+/** What a queued or delayed task is waiting for. Cheap enough to be asked for each task of a list. */
+export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
+  const { state, ready, subscriptions } = owner;
+  const { tasks, types } = state;
+  if (tasks.notBefore[slot]! > now && !ready.has(slot))
+    // What came from another cluster brings its attempts along, but was never delivered here.
+    return tasks.deliveries[slot]! + tasks.attempts[slot]! > 0 ? WaitCause.BACKOFF : WaitCause.DELAY;
+  const workers = subscriptions.workers(tasks.mailbox[slot]!);
+  if (workers.length === 0) return WaitCause.NO_WORKER;
+  const type = types.text(tasks.type[slot]!);
+  if (!workers.some((worker) => takes(worker, type))) return WaitCause.TYPE;
+  if (!owner.dispatcher.delivers(now)) return WaitCause.OWNER;
+  if (throttledFor(owner, slot, now) > 0) return WaitCause.THROTTLE;
+  const free = workers.filter((worker) => worker.free > 0 && takes(worker, type));
+  if (free.length === 0) return WaitCause.CREDIT;
+  const isSuspect = (tasks.flags[slot]! & Flag.suspect) !== 0;
+  if (isSuspect && !free.some(({ session }) => owner.trials.accepts(session, now))) return WaitCause.SUSPECT;
+  return owner.starved ? WaitCause.LOG : WaitCause.TURN;
+}
+
+/** How long the mailbox of a task delivers nothing because of its throttle, in milliseconds. */
+function throttledFor(owner: Owner, slot: number, now: number): number {
+  if (!owner.dispatcher.delivers(now)) return 0;
+  return owner.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait() ?? 0;
+}

@@ -1,0 +1,95 @@
+import { ChurnMap } from '../std/collections/churn-map.ts';
+import { encodeFrame } from '../wire/native/client-frame.ts';
+import { name, span } from './checks.ts';
+import type { Delivery } from './delivery.ts';
+import type { Logger } from './logger.ts';
+import { encodePayload } from './payload.ts';
+import type { Outbox } from './send-buffer.ts';
+
+interface Update {
+  readonly percent: number;
+  readonly message: string;
+  readonly payload: Uint8Array;
+  readonly contentType: string;
+}
+
+/**
+ * Messages about tasks that are being worked on: progress reports, of which only the latest per turn is sent, and
+ * extensions.
+ */
+export class Notes {
+  private readonly outbox: Outbox;
+  private readonly logger: Logger;
+  private readonly updates = new ChurnMap<Delivery, Update>();
+  private readonly extensions = new ChurnMap<Delivery, number>();
+
+  /** The largest report, in bytes. */
+  taskBytes = Infinity;
+
+  constructor(outbox: Outbox, logger: Logger) {
+    this.outbox = outbox;
+    this.logger = logger;
+  }
+
+  /**
+   * Reports progress. Best effort: dropped while there is no connection, and with a warning if it can't be written, or is
+   * too large for the broker. Never throws, because that would fail the task.
+   */
+  progress(delivery: Delivery, percent: number, message: string, data: unknown): void {
+    if (!this.outbox.connected) return;
+    let update: Update;
+    try {
+      update = updateOf(percent, message, data);
+    } catch (error) {
+      return this.logger.warn({ err: error }, 'a progress report is not sent');
+    }
+    const { length } = update.payload;
+    if (length > this.taskBytes) {
+      const why = `a progress report of ${length} bytes is not sent; the broker takes ${this.taskBytes}`;
+      return this.logger.warn({ limit: 'limits.taskBytes' }, why);
+    }
+    this.updates.set(delivery, update);
+    this.outbox.wake();
+  }
+
+  /**
+   * Extends the time of an attempt to `ms` milliseconds from now. Without a connection, the request waits for the
+   * next one.
+   */
+  extend(delivery: Delivery, ms: number): void {
+    this.extensions.set(delivery, span(ms));
+    this.outbox.wake();
+  }
+
+  /** Sends the progress reports. Called before settlements are sent, because the broker ignores later reports. */
+  speakProgress(): void {
+    let precedesSettlement = false;
+    for (const [delivery, update] of this.updates) {
+      if (!delivery.held && !delivery.settled) continue;
+      this.outbox.say(encodeFrame({ progress: [{ ...update, lease: delivery.leaseBytes }] }));
+      precedesSettlement ||= delivery.settled;
+    }
+    this.updates.clear();
+    if (precedesSettlement) this.outbox.endFrame();
+  }
+
+  /** Sends what has gathered. */
+  speak(): void {
+    this.speakProgress();
+    for (const [delivery, runMs] of this.extensions) {
+      if (delivery.held) this.outbox.say(encodeFrame({ extend: [{ lease: delivery.leaseBytes, runMs }] }));
+    }
+    this.extensions.clear();
+  }
+}
+
+/** @throws HubError `invalid` if `message` is not text, or `data` can't be written as JSON. */
+function updateOf(percent: number, message: string, data: unknown): Update {
+  const { payload, contentType } = encodePayload(data, 'progress.data');
+  return {
+    percent: Math.min(100, Math.max(0, Math.round(percent) || 0)),
+    message: name(message, 'progress.message'),
+    payload: typeof payload === 'string' ? Buffer.from(payload) : payload,
+    contentType,
+  };
+}

@@ -1,0 +1,73 @@
+import type { Clock, Timer } from '../std/clock.ts';
+import type { TaskInfo, TaskState } from './task-query.ts';
+
+const FIRST_LOOK_MS = 1_000;
+const LONGEST_MS = 60_000;
+/**
+ * How long the result of an ended task may take to arrive. Brokers reserve it for the session that asked until the
+ * grace period is over, and our session may have been replaced by a new one.
+ */
+const GRACE_MS = 30_000;
+const ENDED = new Set<TaskState>(['succeeded', 'failed', 'cancelled', 'expired', 'dead', 'finished']);
+
+/**
+ * Checks whether a request can still get its result, and calls `missed` when the task has been over for so long that
+ * the result would have arrived.
+ *
+ * If the id is unique, that is when no broker knows the task. Otherwise the task may also have ended for an earlier
+ * request with the same id, which got the result.
+ */
+export class EndWatch {
+  private readonly clock: Clock;
+  private readonly isUnique: boolean;
+  private readonly ask: () => Promise<TaskInfo | undefined>;
+  private readonly missed: (state: TaskState | undefined) => void;
+  private timer: Timer | undefined;
+  private cancelled = false;
+
+  constructor(
+    clock: Clock,
+    isUnique: boolean,
+    ask: () => Promise<TaskInfo | undefined>,
+    missed: (state: TaskState | undefined) => void,
+  ) {
+    this.clock = clock;
+    this.isUnique = isUnique;
+    this.ask = ask;
+    this.missed = missed;
+  }
+
+  /**
+   * Checks after a second, and begins anew with each connection: without one, no result could arrive. If the id is not
+   * unique, the checks continue.
+   */
+  begin(): void {
+    if (this.cancelled) return;
+    this.timer?.cancel();
+    this.lookIn(FIRST_LOOK_MS, false);
+  }
+
+  /** Ends the checks. Called when the request has ended. */
+  cancel(): void {
+    this.cancelled = true;
+    this.timer?.cancel();
+  }
+
+  private lookIn(ms: number, isOver: boolean): void {
+    this.timer = this.clock.after(ms, () => void this.look(ms, isOver));
+  }
+
+  private async look(ms: number, wasOver: boolean): Promise<void> {
+    const { timer } = this;
+    // A broker that can't be asked may still know the task.
+    const state = await this.ask().then(
+      (task) => task?.state,
+      () => 'unknown' as const,
+    );
+    if (this.cancelled || this.timer !== timer) return;
+    if (state === undefined || (!this.isUnique && ENDED.has(state))) {
+      if (wasOver) this.missed(state);
+      else this.lookIn(GRACE_MS, true);
+    } else if (!this.isUnique || state === 'unknown') this.lookIn(Math.min(2 * ms, LONGEST_MS), false);
+  }
+}

@@ -1,0 +1,104 @@
+import type { Assignment } from '../core/placement/assignment.ts';
+import { assignPools, sameAssignment } from '../core/placement/assignment.ts';
+import type { Logger } from '../std/logger.ts';
+import type { Member } from './cluster.ts';
+import type { Documents } from './metadata-cache.ts';
+import { memberKey } from './metadata-cache.ts';
+import type { Store } from './store.ts';
+
+/** Options of a {@link Proposer}. */
+export interface ProposerOptions {
+  readonly self: string;
+  readonly store: Store;
+  readonly documents: Documents;
+  readonly logger: Logger;
+  readonly isLive: (broker: string) => boolean;
+}
+
+/**
+ * Keeps the documents up to date: removes those of dead brokers, restores the layout, assigns shards to live ones, and
+ * records the feature level that all of them speak. Only the broker that has been live for longest does this. If two believe that they
+ * are the one, compare-and-set lets only one of them write.
+ */
+export class Proposer {
+  private readonly options: ProposerOptions;
+  private readonly removing = new Set<string>();
+  private proposing = false;
+  private raising = false;
+  private stopped = false;
+
+  constructor(options: ProposerOptions) {
+    this.options = options;
+  }
+
+  /** Does whatever is due. Call it after every change, and regularly. */
+  consider(): void {
+    const { self, documents, isLive } = this.options;
+    if (this.stopped || !documents.ready) return;
+    const members = [...documents.members.values()].map(({ member }) => member);
+    // A broker below the cluster's level is about to end.
+    const able = members.filter(({ id, level }) => isLive(id) && level >= documents.level);
+    const live = able.sort(longestFirst);
+    if (live[0]?.id !== self) return;
+    for (const { id } of members) if (!isLive(id)) this.remove(id);
+    this.raise(members);
+    documents.restore();
+    if (this.proposing) return;
+    const { assignment, revision, unreadable } = documents;
+    const next = assignPools(assignment, live, documents.layout);
+    if (revision === 0 || unreadable || !sameAssignment(assignment, next)) this.propose(next);
+  }
+
+  stop(): void {
+    this.stopped = true;
+  }
+
+  private propose(next: Assignment): void {
+    const { documents, logger } = this.options;
+    this.proposing = true;
+    documents.propose(next, (error) => {
+      if (!error) {
+        this.proposing = false;
+        logger.info({ revision: documents.revision }, 'shards are assigned');
+        return this.consider();
+      }
+      logger.debug({ error: error.message }, 'the assignment was not written');
+      documents.refresh((unread) => {
+        this.proposing = false;
+        // Whoever wrote first may have known more, or less. After other errors, the next regular call is soon enough.
+        if (!unread && error.code === 'conflict') this.consider();
+      });
+    });
+  }
+
+  /** Records the level that all brokers speak. From then on, records may be written that older versions can't read. */
+  private raise(members: readonly Member[]): void {
+    const { documents, logger, isLive } = this.options;
+    const level = Math.min(...members.map((member) => member.level));
+    if (this.raising || level <= documents.level || !members.every(({ id }) => isLive(id))) return;
+    this.raising = true;
+    documents.raise(level, (error) => {
+      this.raising = false;
+      const reached = { clusterLevel: level };
+      if (error)
+        logger.debug({ ...reached, error: error.message }, 'the level of the cluster was not raised');
+      else logger.info(reached, 'all brokers speak this level: there is no way back to versions below it');
+    });
+  }
+
+  private remove(broker: string): void {
+    const { store, documents, logger } = this.options;
+    const known = documents.members.get(broker);
+    if (!known || this.removing.has(broker)) return;
+    this.removing.add(broker);
+    store.remove(memberKey(broker), known.revision, (error) => {
+      this.removing.delete(broker);
+      if (error) logger.debug({ broker, error: error.message }, 'a dead broker was not removed');
+      else logger.info({ broker }, 'a dead broker was removed');
+    });
+  }
+}
+
+function longestFirst(a: Member, b: Member): number {
+  return a.joinedAt - b.joinedAt || (a.id < b.id ? -1 : 1);
+}

@@ -1,0 +1,303 @@
+import type { Assignment } from '../core/placement/assignment.ts';
+import { UNASSIGNED } from '../core/placement/assignment.ts';
+import type { PlacementRules } from '../core/placement/rules.ts';
+import type { Layout, Pools } from '../core/placement/pools.ts';
+import { plainLayout, samePools, withPool } from '../core/placement/pools.ts';
+import { HubError, toHubError } from '../std/errors.ts';
+import type { Logger } from '../std/logger.ts';
+import {
+  readAssignment,
+  readMember,
+  readPlacement,
+  readPools,
+  writeAssignment,
+  writePlacement,
+  writePools,
+} from '../wire/documents/cluster-documents.ts';
+import type { Heard } from './bus.ts';
+import type { Member } from './cluster.ts';
+import type { Store, Stored } from './store.ts';
+
+const ASSIGNMENT = 'assignment';
+/** The key of the list of pools. */
+export const POOLS = 'pools';
+const PLACEMENT = 'placement';
+const MEMBER = 'member.';
+const LEVEL = 'level';
+type LayoutKey = typeof POOLS | typeof PLACEMENT;
+
+/** The key of a broker's document. */
+export function memberKey(broker: string): string {
+  return `${MEMBER}${broker}`;
+}
+
+/** Receives changes of {@link Documents}. */
+export interface DocumentsListener {
+  /** The document of a broker was added, changed or removed. */
+  memberChanged(broker: string, stored: Stored | undefined): void;
+  assignmentChanged(): void;
+  layoutChanged(): void;
+  levelChanged(): void;
+  /** All existing documents have been reported. */
+  ready(): void;
+}
+
+/**
+ * The contents of the store, as far as this broker knows them: the members, the assignment, the layout and the level.
+ */
+export class Documents {
+  readonly members = new Map<string, { readonly member: Member; readonly revision: number }>();
+  assignment: Assignment = UNASSIGNED;
+  /** Revision of the assignment; 0 if there is none. */
+  revision = 0;
+  /** Whether the store holds an unreadable assignment; `assignment` is then the last readable one. */
+  unreadable = false;
+  ready = false;
+  layout: Layout;
+  /** Revisions of the pools and of the rules; 0 if there are none. */
+  private readonly revisions = { [POOLS]: 0, [PLACEMENT]: 0 };
+  /** Those of the two that the store has lost, or has only an older version of. */
+  private readonly missing = new Set<LayoutKey>();
+  private restoring = false;
+  /** The level of the cluster, which all of its brokers speak; 0: not known yet. */
+  level = 0;
+  private levelRevision = 0;
+  private readonly store: Store;
+  private readonly logger: Logger;
+  private readonly listener: DocumentsListener;
+  private watching: Heard | undefined;
+  /** A revision that was read or written here, and that the watch has not reached yet. */
+  private ahead = 0;
+  private reading = false;
+  /** Callers of `refresh` that wait for the next read, because the current one began before they asked. */
+  private waiting: ((error: HubError | undefined) => void)[] = [];
+
+  /** @param shards of the default pool */
+  constructor(store: Store, logger: Logger, shards: number, listener: DocumentsListener) {
+    this.layout = plainLayout(shards);
+    this.store = store;
+    this.logger = logger;
+    this.listener = listener;
+  }
+
+  start(): void {
+    this.watching = this.store.watch(
+      (key, stored) => this.changed(key, stored),
+      () => {
+        this.ready = true;
+        this.listener.ready();
+      },
+    );
+  }
+
+  stop(): void {
+    this.watching?.stop();
+  }
+
+  /** Reads the current assignment from the store's leader. `done` is called once, asynchronously. */
+  refresh(done: (error: HubError | undefined) => void): void {
+    this.waiting.push(done);
+    if (!this.reading) this.read();
+  }
+
+  /** Writes an assignment, unless somebody else has replaced the one that is known here. */
+  propose(assignment: Assignment, done: (error: HubError | undefined) => void): void {
+    this.store.put(ASSIGNMENT, writeAssignment(assignment), this.revision, (error, revision) => {
+      if (!error && revision > this.revision) {
+        this.ahead = revision;
+        this.learn(assignment, revision);
+      }
+      done(error);
+    });
+  }
+
+  /** Adds a pool, unless somebody else has changed the pools in the meantime. */
+  addPool(name: string, shards: number, done: (error: HubError | undefined) => void): void {
+    let pools: Pools;
+    try {
+      pools = withPool(this.layout.pools, name, shards);
+    } catch (error) {
+      return done(error as HubError);
+    }
+    this.putPools(pools, done);
+  }
+
+  /** Replaces the placement rules, unless somebody else has changed them in the meantime. */
+  place(rules: PlacementRules, done: (error: HubError | undefined) => void): void {
+    this.store.put(PLACEMENT, writePlacement(rules), this.revisions[PLACEMENT], (error, revision) => {
+      if (!error) this.learnRules(rules, revision);
+      done(error);
+    });
+  }
+
+  /** Writes the pools and the rules again if the store has lost them, or their latest changes. */
+  restore(): void {
+    const [key] = this.missing;
+    if (key === undefined || this.restoring) return;
+    this.restoring = true;
+    const done = (error: HubError | undefined): void => {
+      this.restoring = false;
+      if (!error) this.missing.delete(key);
+    };
+    if (key === POOLS) this.putPools(this.layout.pools, done);
+    else this.place(this.layout.rules, done);
+  }
+
+  /** Records that all brokers speak this level. There is no way back. */
+  raise(level: number, done: (error: HubError | undefined) => void): void {
+    this.store.put(LEVEL, String(level), this.levelRevision, (error) => done(error));
+  }
+
+  private putPools(pools: Pools, done: (error: HubError | undefined) => void): void {
+    this.store.put(POOLS, writePools(pools), this.revisions[POOLS], (error, revision) => {
+      if (!error) this.learnPools(pools, revision);
+      done(error);
+    });
+  }
+
+  private read(): void {
+    const asked = this.waiting;
+    this.waiting = [];
+    this.reading = true;
+    const before = this.revision;
+    const answer = (error: HubError | undefined): void => {
+      this.reading = false;
+      for (const done of asked) done(error);
+      if (this.waiting.length > 0 && !this.reading) this.read();
+    };
+    this.store.get(ASSIGNMENT, (error, stored) => {
+      if (!error && (stored?.revision ?? 0) < before) return this.doubt(stored, answer);
+      if (stored && stored.revision > this.revision) {
+        this.ahead = stored.revision;
+        this.take(stored);
+      }
+      answer(error);
+    });
+  }
+
+  /**
+   * Handles a read that returned an older revision than the known one. Either the store has lost its latest changes,
+   * or a former leader has answered. Writing the same value again tells the two apart, because only the real leader
+   * accepts it.
+   */
+  private doubt(stored: Stored | undefined, answer: (error: HubError | undefined) => void): void {
+    const value = stored?.value ?? writeAssignment(this.assignment);
+    this.store.put(ASSIGNMENT, value, stored?.revision ?? 0, (error, revision) => {
+      if (error) return answer(outdated(error));
+      this.ahead = revision;
+      this.take({ value, revision });
+      answer(undefined);
+    });
+  }
+
+  private changed(key: string, stored: Stored | undefined): void {
+    if (key === ASSIGNMENT) {
+      if (!stored) return this.lost();
+      // The watch is in order, but may be behind what was read or written here.
+      if (stored.revision < this.ahead) return;
+      this.ahead = 0;
+      if (stored.revision !== this.revision) this.take(stored);
+    } else if (key === POOLS || key === PLACEMENT) {
+      this.layoutChanged(key, stored);
+    } else if (key === LEVEL) {
+      this.level = Number(stored?.value ?? 0) || 0;
+      this.levelRevision = stored?.revision ?? 0;
+      this.listener.levelChanged();
+    } else if (key.startsWith(MEMBER)) {
+      this.memberChanged(key.slice(MEMBER.length), stored);
+    }
+  }
+
+  private layoutChanged(key: LayoutKey, stored: Stored | undefined): void {
+    const revision = stored?.revision ?? 0;
+    if (!stored) {
+      this.logger.error({ key }, 'somebody has removed a document of the cluster; what it said still holds');
+    }
+    if (revision < this.revisions[key]) {
+      // Keep what is known: pools are never removed, and with other rules, tasks would move to other pools. If the watch
+      // is only behind what was written here, the store refuses to replace this revision.
+      this.revisions[key] = revision;
+      this.missing.add(key);
+      return;
+    }
+    if (!stored) return;
+    this.missing.delete(key);
+    try {
+      if (key === POOLS) this.learnPools(readPools(stored.value), revision);
+      else this.learnRules(readPlacement(stored.value), revision);
+    } catch (error) {
+      const { message } = toHubError(error);
+      this.logger.error(
+        { key, error: message },
+        'a document of the cluster is unreadable; the former one holds',
+      );
+      this.revisions[key] = revision;
+    }
+  }
+
+  private learnPools(pools: Pools, revision: number): void {
+    if (revision <= this.revisions[POOLS]) return;
+    this.revisions[POOLS] = revision;
+    if (samePools(pools, this.layout.pools)) return;
+    this.layout = { ...this.layout, pools };
+    this.listener.layoutChanged();
+  }
+
+  private learnRules(rules: PlacementRules, revision: number): void {
+    if (revision <= this.revisions[PLACEMENT]) return;
+    this.revisions[PLACEMENT] = revision;
+    this.layout = { ...this.layout, rules };
+    this.listener.layoutChanged();
+  }
+
+  private memberChanged(broker: string, stored: Stored | undefined): void {
+    if (stored && stored.revision === this.members.get(broker)?.revision) return;
+    try {
+      if (stored) {
+        this.members.set(broker, { member: readMember(stored.value), revision: stored.revision });
+      } else {
+        this.members.delete(broker);
+      }
+    } catch (error) {
+      this.logger.warn(
+        { broker, error: toHubError(error).message },
+        'what a broker says of itself is ignored',
+      );
+    }
+    this.listener.memberChanged(broker, stored);
+  }
+
+  private take({ value, revision }: Stored): void {
+    try {
+      this.learn(readAssignment(value), revision);
+    } catch (error) {
+      this.logger.error(
+        { error: toHubError(error).message },
+        'the assignment is made anew: it is unreadable',
+      );
+      this.learn(this.assignment, revision);
+      this.unreadable = true;
+    }
+  }
+
+  private lost(): void {
+    if (this.revision === 0) return;
+    this.logger.warn({}, 'somebody has removed the assignment; it is made anew');
+    this.ahead = 0;
+    this.learn(this.assignment, 0);
+  }
+
+  private learn(assignment: Assignment, revision: number): void {
+    this.unreadable = false;
+    this.assignment = assignment;
+    this.revision = revision;
+    this.listener.assignmentChanged();
+  }
+}
+
+function outdated(cause: HubError): HubError {
+  return new HubError('unavailable', 'the store has answered with what it held before; try again', {
+    retryAfterMs: 200,
+    cause,
+  });
+}

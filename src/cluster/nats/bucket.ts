@@ -1,0 +1,111 @@
+import type { JetStreamManager, StreamConfig, StreamInfo } from 'nats';
+import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import type { ReplicationCheck } from '../../nats/versions.ts';
+import { HubError } from '../../std/errors.ts';
+
+/** Configuration of a cluster's bucket. */
+export interface BucketPlan {
+  /** Prefix of its name, so that several clusters can share one NATS. */
+  readonly prefix: string;
+  readonly replicas: number;
+  readonly storage: 'file' | 'memory';
+  /** The maximum size of a shard's stream in bytes; 0 leaves it to NATS. */
+  readonly maxBytesPerShard: number;
+}
+
+/**
+ * The maximum size of the bucket, far more than its documents need. Some accounts require one of every stream; without
+ * one for the shards there is none.
+ */
+const MAX_BYTES = 16 * 2 ** 20;
+
+const FORMAT = 'agenthub.format';
+
+/** The stream behind the bucket, named as NATS names those of key-value buckets. */
+export function bucketStream(prefix: string): string {
+  return `KV_${prefix}-cluster`;
+}
+
+/** Prefix of the subjects of its keys. */
+export function bucketSubjects(prefix: string): string {
+  return `$KV.${prefix}-cluster.`;
+}
+
+/**
+ * Opens or creates the bucket, which `nats kv` can read, and adds replicas if it has fewer than planned. Reads are
+ * answered by its leader.
+ *
+ * @param now Unix milliseconds. Revisions of a new bucket begin at the current time in seconds, and so above those of
+ *   a deleted one: epochs are made of revisions, and must never decrease.
+ * @param checkReplication is asked before the bucket is created or gets more replicas
+ * @throws HubError `precondition` if the bucket belongs to something else, and the errors of {@link natsFault}.
+ */
+export async function openBucket(
+  jsm: JetStreamManager,
+  plan: BucketPlan,
+  now: number,
+  checkReplication?: ReplicationCheck,
+): Promise<void> {
+  const name = bucketStream(plan.prefix);
+  const found = await find(jsm, name);
+  if (found === undefined) await checkReplication?.(plan.replicas, `creating the stream ${name}`);
+  const { config } = found ?? (await make(jsm, plan, now));
+  if (config.metadata?.[FORMAT] !== '1') {
+    throw new HubError(
+      'precondition',
+      `the bucket ${plan.prefix}-cluster on NATS was not made by this version of AgentHub; choose another ` +
+        'nats.streamPrefix',
+      { field: 'nats.streamPrefix' },
+    );
+  }
+  if (config.num_replicas >= plan.replicas) return;
+  await checkReplication?.(plan.replicas, `raising the replicas of the stream ${name}`);
+  try {
+    await jsm.streams.update(name, { ...config, num_replicas: plan.replicas });
+  } catch (error) {
+    throw natsFault(error, `upgrading the stream ${name}`);
+  }
+}
+
+async function find(jsm: JetStreamManager, name: string): Promise<StreamInfo | undefined> {
+  try {
+    return await jsm.streams.info(name);
+  } catch (error) {
+    if (apiCode(error) === API.noStream) return undefined;
+    throw natsFault(error, `looking for the stream ${name}`);
+  }
+}
+
+async function make(jsm: JetStreamManager, plan: BucketPlan, now: number): Promise<StreamInfo> {
+  const name = bucketStream(plan.prefix);
+  try {
+    return await jsm.streams.add({
+      name,
+      subjects: [`${bucketSubjects(plan.prefix)}>`],
+      storage: plan.storage as StreamConfig['storage'],
+      retention: 'limits' as StreamConfig['retention'],
+      discard: 'new' as StreamConfig['discard'],
+      num_replicas: plan.replicas,
+      max_msgs_per_subject: 1,
+      max_age: 0,
+      max_msgs: -1,
+      max_bytes: plan.maxBytesPerShard > 0 ? Math.min(plan.maxBytesPerShard, MAX_BYTES) : -1,
+      max_msg_size: -1,
+      allow_rollup_hdrs: true,
+      deny_delete: true,
+      allow_direct: false,
+      first_seq: Math.floor(now / 1000),
+      metadata: { [FORMAT]: '1' },
+    });
+  } catch (error) {
+    if (apiCode(error) === API.taken) {
+      const made = await find(jsm, name);
+      if (made) return made;
+      // Until the servers have agreed on a new stream, its name is taken, but the stream can't be found.
+      throw new HubError('unavailable', `another broker is making the stream ${name}; try again`, {
+        retryAfterMs: 1000,
+      });
+    }
+    throw natsFault(error, `making the stream ${name}`);
+  }
+}

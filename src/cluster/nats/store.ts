@@ -1,0 +1,260 @@
+import type { JetStreamManager, MsgHdrs, NatsConnection, StoredMsg } from 'nats';
+import { createInbox, headers } from 'nats';
+import { DEFAULT_POOL } from '../../core/placement/pools.ts';
+import type { NatsAccess } from '../../nats/connection.ts';
+import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
+import { API, apiCode, natsFault, openingFault } from '../../nats/errors.ts';
+import { pushConsumer } from '../../nats/push-consumer.ts';
+import type { ReplicationCheck } from '../../nats/versions.ts';
+import { ServerVersions } from '../../nats/versions.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import { readPools } from '../../wire/documents/cluster-documents.ts';
+import type { Heard } from '../bus.ts';
+import { POOLS } from '../metadata-cache.ts';
+import type { BucketPlan } from './bucket.ts';
+import { bucketStream, bucketSubjects, openBucket } from './bucket.ts';
+import { NatsWatch } from './watch.ts';
+import type { Store, Stored } from '../store.ts';
+
+/** How a {@link NatsStore} is opened. */
+export interface NatsStoreOptions extends BucketPlan, NatsAccess {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Name of the connection in NATS. */
+  readonly name: string;
+  /** The pool that this broker is about to join. Default: the default pool. */
+  readonly pool?: string;
+}
+
+/** Timeout of requests, in milliseconds. */
+const ANSWER_MS = 2000;
+/** Timeout while opening, in milliseconds. Servers that have just started, and buckets with replicas, take longer. */
+const OPEN_MS = 5000;
+/** Interval of checks for silent watches, in milliseconds. */
+const LOOK_MS = 500;
+/** Attempts for a write that NATS could not check because another one was in progress. */
+const UNDECIDED_TRIES = 20;
+/** Pause between these attempts, in milliseconds. */
+const UNDECIDED_MS = 5;
+
+/** Header of messages that mark a key as removed, as in the key-value store of NATS. */
+const OPERATION = 'KV-Operation';
+
+/** Documents in a key-value bucket of NATS, over a connection of its own. */
+export class NatsStore implements Store {
+  private readonly options: NatsStoreOptions;
+  private readonly nats: NatsConnection;
+  private readonly jsm: JetStreamManager;
+  private readonly stream: string;
+  private readonly subjects: string;
+  private readonly watches = new Set<NatsWatch>();
+  private timer: Timer | undefined;
+
+  /**
+   * Connects, and opens or creates the bucket.
+   *
+   * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few or too old
+   *   servers, or a bucket of something else), `exhausted`; each says what to do.
+   */
+  static async open(options: NatsStoreOptions): Promise<NatsStore> {
+    const nats = await connectNats(options, `${options.name} (cluster)`, 'documents');
+    try {
+      const jsm = await nats.jetstreamManager({ checkAPI: false, timeout: OPEN_MS });
+      const { checkReplication } = new ServerVersions(options, nats);
+      await openBucket(jsm, options, options.clock.now(), checkReplication);
+      await checkNewPool(jsm, options, checkReplication);
+      await probeWatch(jsm, options.prefix);
+      return new NatsStore(
+        options,
+        nats,
+        await nats.jetstreamManager({ checkAPI: false, timeout: ANSWER_MS }),
+      );
+    } catch (error) {
+      const fault = openingFault(error, 'opening the documents of the cluster', nats.info);
+      await nats.close();
+      throw fault;
+    }
+  }
+
+  private constructor(options: NatsStoreOptions, nats: NatsConnection, jsm: JetStreamManager) {
+    this.options = options;
+    this.nats = nats;
+    this.jsm = jsm;
+    this.stream = bucketStream(options.prefix);
+    this.subjects = bucketSubjects(options.prefix);
+    void watchConnection(nats, {
+      lost: () => {},
+      back: () => {
+        for (const watch of this.watches) watch.renew();
+      },
+      denied: (subject) => {
+        options.logger.error(
+          { subject },
+          `NATS forbids publishing to ${subject}; give the broker's user that`,
+        );
+      },
+    });
+    this.look();
+  }
+
+  get(key: string, done: Parameters<Store['get']>[1]): void {
+    lastMessage(this.jsm, this.options.prefix, key).then(
+      (last) => done(undefined, last && !last.removed ? last : undefined),
+      (error: unknown) => done(fault(error, `reading ${key}`), undefined),
+    );
+  }
+
+  put(key: string, value: string, revision: number, done: Parameters<Store['put']>[3]): void {
+    this.write(key, value, revision).then(
+      (written) => done(undefined, written),
+      (error: unknown) => done(fault(error, `writing ${key}`), 0),
+    );
+  }
+
+  remove(key: string, revision: number, done: Parameters<Store['remove']>[2]): void {
+    const head = headers();
+    head.set(OPERATION, 'DEL');
+    this.publish(key, '', revision, head).then(
+      () => done(undefined),
+      (error: unknown) => done(fault(error, `removing ${key}`)),
+    );
+  }
+
+  watch(changed: (key: string, stored: Stored | undefined) => void, ready: () => void): Heard {
+    const { clock, logger } = this.options;
+    const { nats, jsm, stream, subjects } = this;
+    const watch: NatsWatch = new NatsWatch({
+      nats,
+      jsm,
+      clock,
+      logger,
+      stream,
+      subjects,
+      inboxes: inboxOf(this.options.prefix),
+      changed,
+      ready,
+      // No check of versions: a running cluster must get its deleted bucket back.
+      remake: () => openBucket(jsm, this.options, clock.now()),
+      stopped: () => this.watches.delete(watch),
+    });
+    this.watches.add(watch);
+    return watch;
+  }
+
+  /** Ends all watches, and closes the connection. */
+  async close(): Promise<void> {
+    this.timer?.cancel();
+    for (const watch of [...this.watches]) watch.stop();
+    await this.nats.close();
+  }
+
+  private async write(key: string, value: string, revision: number): Promise<number> {
+    if (revision > 0) return this.publish(key, value, revision);
+    // A removed key still has a last message, the one that removed it.
+    const last = await lastMessage(this.jsm, this.options.prefix, key);
+    if (last && !last.removed)
+      throw new HubError('conflict', `${key} exists, with revision ${last.revision}`);
+    return this.publish(key, value, last?.revision ?? 0);
+  }
+
+  private async publish(key: string, value: string, revision: number, head?: MsgHdrs): Promise<number> {
+    head ??= headers();
+    head.set('Nats-Expected-Last-Subject-Sequence', String(revision));
+    for (let tries = 1; ; tries++) {
+      const answer = await this.nats.request(this.subjects + key, Buffer.from(value), {
+        headers: head,
+        timeout: ANSWER_MS,
+      });
+      const { seq = 0, error } = answer.json<{ seq?: number; error?: { err_code?: number } }>();
+      if (error === undefined) {
+        if (seq > 0) return seq;
+        // No resend: if this write is committed meanwhile, its copy would be reported as a conflict.
+        throw new HubError('unavailable', `NATS has not committed the write of ${key} yet; read it again`, {
+          retryAfterMs: 500,
+        });
+      }
+      if (error.err_code !== API.conditionalInFlight || tries === UNDECIDED_TRIES) {
+        throw Object.assign(new Error('refused'), { api_error: error });
+      }
+      await sleep(this.options.clock, UNDECIDED_MS);
+    }
+  }
+
+  private look(): void {
+    this.timer = this.options.clock.after(LOOK_MS, () => {
+      const now = this.options.clock.now();
+      for (const watch of this.watches) watch.check(now);
+      this.look();
+    });
+  }
+}
+
+/** The first broker of a pool registers it for good, and then all brokers create its streams. So check before that. */
+async function checkNewPool(
+  jsm: JetStreamManager,
+  { prefix, replicas, pool = DEFAULT_POOL }: NatsStoreOptions,
+  checkReplication: ReplicationCheck,
+): Promise<void> {
+  if (pool === DEFAULT_POOL || replicas === 1) return;
+  const pools = await lastMessage(jsm, prefix, POOLS);
+  if (pools && listsPool(pools.value, pool)) return;
+  await checkReplication(replicas, `creating the streams of the pool ${pool}`);
+}
+
+function listsPool(document: string, pool: string): boolean {
+  try {
+    return readPools(document).some(({ name }) => name === pool);
+  } catch {
+    // A removed or unreadable list must not stop the broker here: `Documents` deals with it.
+    return false;
+  }
+}
+
+/** The last message of a key, from the leader. */
+async function lastMessage(
+  jsm: JetStreamManager,
+  prefix: string,
+  key: string,
+): Promise<(Stored & { readonly removed: boolean }) | undefined> {
+  let message: StoredMsg;
+  try {
+    message = await jsm.streams.getMessage(bucketStream(prefix), {
+      last_by_subj: bucketSubjects(prefix) + key,
+    });
+  } catch (error) {
+    if (apiCode(error) === API.noMessage) return undefined;
+    throw error;
+  }
+  return { value: message.string(), revision: message.seq, removed: message.header.has(OPERATION) };
+}
+
+/** Checks that this user may watch the bucket, because a watch would retry forever. @throws HubError `permission` */
+async function probeWatch(jsm: JetStreamManager, prefix: string): Promise<void> {
+  const stream = bucketStream(prefix);
+  try {
+    const { name } = await jsm.consumers.add(stream, pushConsumer(createInbox(inboxOf(prefix))));
+    await jsm.consumers.delete(stream, name);
+  } catch (error) {
+    const refused = natsFault(error, `watching the stream ${stream}`);
+    if (refused.code === 'permission') throw refused;
+  }
+}
+
+function fault(error: unknown, doing: string): HubError {
+  const number = apiCode(error);
+  if (number === API.wrongLastSequence) {
+    return new HubError('conflict', `${doing}: somebody else has changed it meanwhile; read it again`, {
+      cause: error,
+    });
+  }
+  if ((error as { code?: unknown }).code === '503' || number === API.conditionalInFlight) {
+    return new HubError('unavailable', `${doing}: the bucket has no leader just now; try again`, {
+      retryAfterMs: 500,
+      cause: error,
+    });
+  }
+  return natsFault(error, doing);
+}

@@ -1,0 +1,77 @@
+import { HubError } from '../../std/errors.ts';
+import type { PlacementRules } from './rules.ts';
+
+/** A group of brokers, and the shards that only they own: `shards` of them, beginning with number `first`. */
+export interface Pool {
+  readonly name: string;
+  readonly first: number;
+  readonly shards: number;
+}
+
+/** The pools of a cluster. The shards of each follow those of the one before. The list only ever grows. */
+export type Pools = readonly Pool[];
+
+/** Which pools there are, and which mailboxes live in them. */
+export interface Layout {
+  readonly pools: Pools;
+  readonly rules: PlacementRules;
+}
+
+/** The pool that every cluster has. It takes all mailboxes that no rule matches, unless the rules name another one. */
+export const DEFAULT_POOL = 'default';
+
+/** Shard numbers are written with 16 bits. */
+export const MAX_SHARDS = 65_535;
+
+/** The rules of a cluster where none have been set. */
+export const NO_RULES: PlacementRules = { version: 0, defaultPool: DEFAULT_POOL, rules: [] };
+
+/** A layout with only a default pool, which has that many shards. */
+export function plainLayout(shards: number): Layout {
+  return { pools: [{ name: DEFAULT_POOL, first: 0, shards }], rules: NO_RULES };
+}
+
+/** The total number of shards in all pools. */
+export function shardsOf(pools: Pools): number {
+  const last = pools.at(-1);
+  return last ? last.first + last.shards : 0;
+}
+
+/** The pool that the shard belongs to, if any. */
+export function poolOf(pools: Pools, shard: number): Pool | undefined {
+  return pools.find(({ first, shards }) => first <= shard && shard < first + shards);
+}
+
+/**
+ * Adds a pool with that name and number of shards. If there already is one with that name, returns the same pools.
+ *
+ * @throws HubError `exhausted` if all pools together would have too many shards.
+ */
+export function withPool(pools: Pools, name: string, shards: number): Pools {
+  if (pools.some((pool) => pool.name === name)) return pools;
+  const first = shardsOf(pools);
+  if (first + shards > MAX_SHARDS) {
+    throw new HubError(
+      'exhausted',
+      `the pool ${name} would need ${shards} shards, and of ${MAX_SHARDS} there are ${MAX_SHARDS - first} left`,
+      { limit: 'cluster.poolShards' },
+    );
+  }
+  return [...pools, { name, first, shards }];
+}
+
+/** Says that a pool has no broker, and what to do about it. */
+export function withoutBroker(pool: string): string {
+  return `the pool ${pool} has no broker; start one with --cluster-pool ${pool}, or change the placement rules`;
+}
+
+/** Whether two lists of pools are equal. */
+export function samePools(a: Pools, b: Pools): boolean {
+  return (
+    a.length === b.length &&
+    a.every(({ name, first, shards }, index) => {
+      const other = b[index]!;
+      return other.name === name && other.first === first && other.shards === shards;
+    })
+  );
+}

@@ -1,0 +1,128 @@
+import { fnv1aText } from '../../std/hash/fnv1a.ts';
+import { lane, laneOf, PlacementTable } from './rules.ts';
+import type { Layout, Pool } from './pools.ts';
+import { plainLayout, poolOf } from './pools.ts';
+import { capabilityMailbox, home, shardOf, shardOfBytes } from '../mailbox-name.ts';
+
+/** How many places are cached. */
+const REMEMBERED = 100_000;
+const CAPABILITY = capabilityMailbox('');
+
+/** Where a mailbox lives. */
+export interface Place {
+  readonly pool: string;
+  readonly shard: number;
+  /** If the mailbox is split, the mailboxes that take its tasks instead (see {@link lane}). */
+  readonly lanes: readonly string[];
+}
+
+/**
+ * Knows where every mailbox lives. This depends only on its name and the layout. As long as there are no rules, it is
+ * the hash of the name modulo the number of shards in the default pool, and nothing else needs to be looked up.
+ */
+export class Atlas {
+  private current: Layout;
+  private table: PlacementTable;
+  private readonly pools = new Map<string, Pool>();
+  /** The number of shards in the default pool if everything lives there, otherwise 0. */
+  private plainShards = 0;
+  private readonly known = new Map<string, Place>();
+
+  constructor(layout: Layout) {
+    this.current = layout;
+    this.table = new PlacementTable(layout.rules);
+    this.change(layout);
+  }
+
+  /** An atlas with only a default pool, which has that many shards. */
+  static plain(shards: number): Atlas {
+    return new Atlas(plainLayout(shards));
+  }
+
+  get layout(): Layout {
+    return this.current;
+  }
+
+  /** Whether everything lives in the default pool, and no mailbox is split. */
+  get isPlain(): boolean {
+    return this.plainShards > 0;
+  }
+
+  /** Whether no rules have ever been set, so that every mailbox is where it has always been. */
+  get isUntouched(): boolean {
+    return this.current.rules.version === 0;
+  }
+
+  /** Replaces the layout. */
+  change(layout: Layout): void {
+    this.current = layout;
+    this.table = new PlacementTable(layout.rules);
+    this.pools.clear();
+    for (const pool of layout.pools) this.pools.set(pool.name, pool);
+    const { rules, defaultPool } = layout.rules;
+    const first = layout.pools[0]!;
+    this.plainShards = rules.length === 0 && defaultPool === first.name ? first.shards : 0;
+    this.known.clear();
+  }
+
+  /** The shard that holds the mailbox. */
+  shardOf(mailbox: string): number {
+    return this.plainShards > 0 ? shardOf(mailbox, this.plainShards) : this.place(mailbox).shard;
+  }
+
+  /** {@link shardOf} for an agent or a capability whose hash is already known. */
+  shardOfHash(mailbox: string, hash: number): number {
+    return this.plainShards > 0 ? hash % this.plainShards : this.place(mailbox).shard;
+  }
+
+  /** {@link shardOf} for a mailbox whose name is also available as `bytes`. */
+  shardOfBytes(bytes: Uint8Array, mailbox: string): number {
+    return this.plainShards > 0
+      ? shardOfBytes(bytes, 0, bytes.length, this.plainShards)
+      : this.place(mailbox).shard;
+  }
+
+  /** Where the mailbox lives. */
+  place(mailbox: string): Place {
+    const known = this.known.get(mailbox);
+    if (known) return known;
+    if (this.known.size === REMEMBERED) this.known.clear();
+    const place = this.find(mailbox);
+    this.known.set(mailbox, place);
+    return place;
+  }
+
+  /** The number of shards in the pool that the shard belongs to. */
+  peers(shard: number): number {
+    return poolOf(this.current.pools, shard)?.shards ?? 1;
+  }
+
+  /** The mailboxes that take the tasks for this one: itself, or the lanes that it is split into. */
+  lanes(mailbox: string): readonly string[] {
+    if (this.plainShards > 0) return [mailbox];
+    const { lanes } = this.place(mailbox);
+    return lanes.length > 0 ? lanes : [mailbox];
+  }
+
+  /** The one of its {@link lanes} that takes a task, given one word of the task's id hash. */
+  laneOf(mailbox: string, word: number): string {
+    if (this.plainShards > 0) return mailbox;
+    const { lanes } = this.place(mailbox);
+    return lanes.length > 0 ? lanes[word % lanes.length]! : mailbox;
+  }
+
+  private find(mailbox: string): Place {
+    const { rules, pools } = this.current;
+    const { pool: wanted, spread } = this.table.place(mailbox);
+    // Rules may name a pool that this broker has not heard of yet.
+    const pool = this.pools.get(wanted) ?? this.pools.get(rules.defaultPool) ?? pools[0]!;
+    const of = home(mailbox);
+    const isSplit = spread > 1 && of.startsWith(CAPABILITY);
+    const part = isSplit ? laneOf(of) : undefined;
+    // Consecutive numbers put the lanes into as many different shards as possible.
+    const number = part ? fnv1aText(part.base) + part.number : fnv1aText(of);
+    const count = isSplit && !part ? spread : 0;
+    const lanes = Array.from({ length: count }, (_, index) => lane(mailbox, spread, index));
+    return { pool: pool.name, shard: pool.first + (number % pool.shards), lanes };
+  }
+}

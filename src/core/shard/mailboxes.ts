@@ -1,0 +1,108 @@
+import { keptMailbox } from '../mailbox-name.ts';
+import { grown } from './task-table.ts';
+
+/** What the name of a mailbox says about it. It is noted once, because names are rarely in the processor's cache. */
+const Role = { other: 0, reply: 1, lane: 2, kept: 3 } as const;
+
+const KEPT = keptMailbox('');
+
+/**
+ * The mailboxes of a shard, numbered with small integers. A mailbox exists as long as it holds a task or something else
+ * refers to it, so unused names cost nothing.
+ */
+export class Mailboxes {
+  /** Queued tasks, including those that may not be delivered yet. */
+  queued = new Uint32Array(0);
+  leased = new Uint32Array(0);
+  /** The size in bytes of the envelopes and payloads of all its tasks. */
+  bytes = new Float64Array(0);
+  private readonly names: (string | undefined)[] = [];
+  private readonly ids = new Map<string, number>();
+  private readonly free: number[] = [];
+  private references = new Uint32Array(0);
+  private roles = new Uint8Array(0);
+
+  get size(): number {
+    return this.ids.size;
+  }
+
+  /** One more than the highest id ever used. The counts of an id that is not in use are 0. */
+  get end(): number {
+    return this.names.length;
+  }
+
+  /** The id of a mailbox, or -1 if it does not exist. */
+  find(name: string): number {
+    return this.ids.get(name) ?? -1;
+  }
+
+  name(id: number): string {
+    const name = this.names[id];
+    if (name === undefined) throw new RangeError(`no mailbox ${id}`);
+    return name;
+  }
+
+  /** Whether it is a lane: the replies to an agent for a single session. */
+  isLane(id: number): boolean {
+    return this.roles[id] === Role.lane;
+  }
+
+  /** Whether it is for the replies to an agent, which lanes are too. */
+  isForReplies(id: number): boolean {
+    return this.roles[id] === Role.reply || this.isLane(id);
+  }
+
+  /** Whether it holds kept results. */
+  isKept(id: number): boolean {
+    return this.roles[id] === Role.kept;
+  }
+
+  /** Whether the id is in use. */
+  has(id: number): boolean {
+    return this.names[id] !== undefined;
+  }
+
+  /** Adds a reference to a mailbox, which is created if necessary, and returns its id. */
+  acquire(name: string): number {
+    let id = this.ids.get(name);
+    if (id === undefined) {
+      id = this.free.pop() ?? this.names.length;
+      if (id >= this.queued.length) this.grow();
+      this.names[id] = name;
+      this.ids.set(name, id);
+      this.roles[id] = roleOf(name);
+    }
+    this.references[id]!++;
+    return id;
+  }
+
+  retain(id: number): void {
+    this.references[id]!++;
+  }
+
+  /** Removes a reference. The mailbox is forgotten with its last one. */
+  release(id: number): void {
+    if (--this.references[id]! > 0) return;
+    this.ids.delete(this.name(id));
+    this.names[id] = undefined;
+    this.free.push(id);
+  }
+
+  *entries(): IterableIterator<[string, number]> {
+    yield* this.ids;
+  }
+
+  private grow(): void {
+    const size = Math.max(16, this.queued.length * 2);
+    this.queued = grown(this.queued, new Uint32Array(size));
+    this.leased = grown(this.leased, new Uint32Array(size));
+    this.bytes = grown(this.bytes, new Float64Array(size));
+    this.references = grown(this.references, new Uint32Array(size));
+    this.roles = grown(this.roles, new Uint8Array(size));
+  }
+}
+
+function roleOf(name: string): number {
+  if (name.startsWith('reply:')) return name.includes('#') ? Role.lane : Role.reply;
+  return name.startsWith(KEPT) ? Role.kept : Role.other;
+}

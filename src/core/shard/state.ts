@@ -1,0 +1,422 @@
+import { Awaiting } from './pending-replies.ts';
+import { Batches } from './retained-records.ts';
+import { Dedup } from './dedup.ts';
+import { NumberMap } from '../../std/collections/number-map.ts';
+import { Mailboxes } from './mailboxes.ts';
+import { Names } from '../../std/collections/string-interner.ts';
+import { Outbox } from './outbox.ts';
+import { deadMailbox, livingMailbox } from '../mailbox-name.ts';
+import {
+  Flag,
+  grown,
+  indexOf,
+  Kind,
+  MOST_DELIVERIES,
+  NONE,
+  sequenceOf,
+  State,
+  TaskTable,
+} from './task-table.ts';
+
+/**
+ * How a task ended, with the numbers of `agenthub.v1.Outcome`. In addition, `moved` means that the task has not ended,
+ * but lives in another shard.
+ */
+export const Outcome = {
+  succeeded: 1,
+  failed: 2,
+  cancelled: 3,
+  expired: 4,
+  delivered: 5,
+  moved: 255,
+} as const;
+
+/** Why the broker gave up on a task. */
+export const DEATHS = ['attempts', 'rejected', 'deadline', 'retention', 'unreadable'] as const;
+export type DeathReason = (typeof DEATHS)[number];
+
+/** What is stored about a dead letter in addition to its task. Kept results have it, too, for the time alone. */
+export interface Death {
+  readonly reason: DeathReason;
+  readonly error: string;
+  /** Unix milliseconds. */
+  readonly at: number;
+}
+
+/** A task as read from the log. The reader reuses a single object for all tasks. */
+export interface Arrival {
+  order: number;
+  tag: number;
+  /** Ids in `ShardState.mailboxes` and `ShardState.types`. The state adds its own references. */
+  mailbox: number;
+  type: number;
+  kind: number;
+  /** 0 (low) to 4 (urgent). */
+  priority: number;
+  flags: number;
+  /** The 128-bit hash of the id. */
+  a: number;
+  b: number;
+  c: number;
+  d: number;
+  accepted: number;
+  notBefore: number;
+  deadline: number;
+  batch: number;
+  offset: number;
+  length: number;
+}
+
+/** Identifies one period of ownership: the revision of the assignment, then a counter within it. */
+export interface Epoch {
+  readonly revision: number;
+  readonly counter: number;
+}
+
+/** Whether `b` is newer than `a`. */
+export function outranks(b: Epoch, a: Epoch): boolean {
+  return b.revision > a.revision || (b.revision === a.revision && b.counter > a.counter);
+}
+
+/**
+ * Everything that a shard's log says: its tasks, leases, dead letters, known ids, and what remains to be forwarded. It
+ * depends on the retained log alone, so a replay always gives the same state.
+ *
+ * The time, the connected sessions, and who gets what next are kept elsewhere, see `ReadyQueues` and `Subscriptions`.
+ * Methods take slots, and don't check the decisions of their callers.
+ */
+export class ShardState {
+  readonly tasks = new TaskTable();
+  readonly mailboxes = new Mailboxes();
+  readonly batches = new Batches();
+  readonly types = new Names();
+  readonly sessions = new Names();
+  readonly dedup: Dedup;
+  /** Duplicates that arrived and that no owner has dropped yet: tags by order. */
+  readonly undropped = new Map<number, number>();
+  /**
+   * Whether the previously known ids are available. While a replay has not reached a checkpoint they aren't; then every
+   * task is added, and {@link dedup} stays empty until {@link know}.
+   */
+  knowing = true;
+  readonly awaiting = new Awaiting();
+  /** Tasks that already have their result, so that a second one is not mistaken for the result of an unknown task. */
+  readonly answered = new Awaiting(4096, 200_000);
+  readonly deaths = new Map<number, Death>();
+  /** Slots of tasks whose bytes are no longer in their original record, by order. */
+  private readonly moved = new NumberMap();
+  readonly outbox: Outbox;
+
+  /** The sequence number of the last record that was applied. */
+  sequence = 0;
+  /** The sequence number of the last owner record, which the next conditional append must expect. */
+  ownerSequence = 0;
+  /**
+   * The log must not be cut above this sequence number. Then a replay finds all tasks that were alive when the last
+   * checkpoint was made, and so has all known ids from the checkpoint on.
+   */
+  checkpointCut = 0;
+  /** The first and the last record of the last checkpoint. */
+  checkpointFrom = 0;
+  checkpointEnd = 0;
+  epoch: Epoch = { revision: 0, counter: 0 };
+  /** The size of all tasks: their entries with envelopes and payloads. */
+  bytes = 0;
+  /** The part of {@link bytes} that belongs to results on their way to requesters. Kept ones stay. */
+  resultBytes = 0;
+
+  private leaseHead = new Uint32Array(0);
+
+  constructor(shards: number, knownIds?: number) {
+    this.outbox = new Outbox(shards);
+    this.dedup = new Dedup(knownIds);
+  }
+
+  /** The slot of the task with that order, or `NONE`. */
+  at(order: number): number {
+    const slot = this.batches.slotAt(sequenceOf(order), indexOf(order));
+    if (slot !== NONE && this.tasks.holds(slot, order)) return slot;
+    const moved = this.moved.get(order);
+    return moved < 0 ? NONE : moved;
+  }
+
+  /**
+   * The slot of the task with that order and tag, or `NONE`. Thanks to the tag, a reused sequence number never leads to
+   * another task. `hint` is the slot that the task had when it was named.
+   */
+  find(order: number, tag: number, hint = NONE): number {
+    const slot = this.tasks.holds(hint, order) ? hint : this.at(order);
+    return slot !== NONE && this.tasks.tag[slot] === tag ? slot : NONE;
+  }
+
+  /** Whether the slot holds the kept result of a finished task, in the place of that task. */
+  isKept(slot: number): boolean {
+    return this.tasks.state[slot] === State.dead && this.tasks.kind[slot] === Kind.result;
+  }
+
+  /** Adds a task. If its id is already known, changes nothing and returns `NONE`. */
+  enqueue(arrival: Arrival): number {
+    if (!this.knowing) return this.insert(arrival);
+    // Its id is free again when it ends: it may come back with other times.
+    if (arrival.kind === Kind.schedule) return this.knows(arrival) ? NONE : this.adopt(arrival);
+    const entry = this.dedup.admit(arrival.a, arrival.b, arrival.c, arrival.d);
+    if (entry < 0) return NONE;
+    const slot = this.insert(arrival);
+    this.tasks.entry[slot] = entry;
+    this.dedup.move(entry, slot);
+    return slot;
+  }
+
+  /** Like {@link enqueue}, for a task sent by another shard. A task that had moved away from here may come back. */
+  welcome(arrival: Arrival): number {
+    const { a, b, c, d } = arrival;
+    const entry = this.knowing ? this.dedup.find(a, b, c, d) : -1;
+    const left = entry >= 0 && this.dedup.slot(entry) === NONE && this.dedup.outcome(entry) === Outcome.moved;
+    if (!left) return this.enqueue(arrival);
+    const slot = this.insert(arrival);
+    this.know(slot, a, b, c, d);
+    return slot;
+  }
+
+  /** Adds a task from a copy that the owner wrote. Its id is live, whatever is known about it. */
+  adopt(arrival: Arrival): number {
+    const slot = this.insert(arrival);
+    if (this.knowing) this.know(slot, arrival.a, arrival.b, arrival.c, arrival.d);
+    return slot;
+  }
+
+  /** Adds the id of a live task, which may have been inserted while the state was not {@link knowing}. */
+  know(slot: number, a: number, b: number, c: number, d: number): void {
+    this.tasks.entry[slot] = this.dedup.adopt(a, b, c, d, slot);
+  }
+
+  private knows({ a, b, c, d }: Arrival): boolean {
+    return this.dedup.find(a, b, c, d) >= 0;
+  }
+
+  private insert(arrival: Arrival): number {
+    const { tasks } = this;
+    const slot = tasks.take(arrival.order);
+    tasks.kind[slot] = arrival.kind;
+    tasks.priority[slot] = arrival.priority;
+    tasks.flags[slot] = arrival.flags;
+    tasks.attempts[slot] = 0;
+    tasks.deliveries[slot] = 0;
+    tasks.mailbox[slot] = arrival.mailbox;
+    tasks.type[slot] = arrival.type;
+    tasks.batch[slot] = arrival.batch;
+    tasks.offset[slot] = arrival.offset;
+    tasks.length[slot] = arrival.length;
+    tasks.tag[slot] = arrival.tag;
+    tasks.entry[slot] = NONE;
+    tasks.session[slot] = NONE;
+    tasks.next[slot] = NONE;
+    tasks.prev[slot] = NONE;
+    tasks.accepted[slot] = arrival.accepted;
+    tasks.notBefore[slot] = arrival.notBefore;
+    tasks.deadline[slot] = arrival.deadline;
+    this.mailboxes.retain(arrival.mailbox);
+    this.mailboxes.queued[arrival.mailbox]!++;
+    this.mailboxes.bytes[arrival.mailbox]! += arrival.length;
+    this.bytes += arrival.length;
+    if (arrival.kind === Kind.result) this.resultBytes += arrival.length;
+    this.types.retain(arrival.type);
+    this.batches.retain(arrival.batch);
+    if (!this.batches.place(arrival.batch, arrival.order, slot)) this.moved.set(arrival.order, slot);
+    return slot;
+  }
+
+  /**
+   * Leases the task to a session, given by its id in `sessions`. `since` is when the session got it. `resumes`: it was
+   * lost with the task, and has come back. Then the last delivery continues, and its loss is no attempt.
+   */
+  lease(slot: number, session: number, since: number, resumes = false): void {
+    const { tasks } = this;
+    this.unlease(slot);
+    const mailbox = tasks.mailbox[slot]!;
+    this.mailboxes.queued[mailbox]!--;
+    this.mailboxes.leased[mailbox]!++;
+    tasks.state[slot] = State.leased;
+    if (!resumes) tasks.deliveries[slot] = Math.min(tasks.deliveries[slot]! + 1, MOST_DELIVERIES);
+    else tasks.attempts[slot] = this.attemptsBeforeLoss(slot);
+    tasks.session[slot] = session;
+    tasks.notBefore[slot] = since;
+    this.sessions.retain(session);
+    if (session >= this.leaseHead.length) {
+      const size = Math.max(16, session * 2);
+      const from = this.leaseHead.length;
+      this.leaseHead = grown(this.leaseHead, new Uint32Array(size));
+      this.leaseHead.fill(NONE, from);
+    }
+    const head = this.leaseHead[session]!;
+    tasks.prev[slot] = NONE;
+    tasks.next[slot] = head;
+    if (head !== NONE) tasks.prev[head] = slot;
+    this.leaseHead[session] = slot;
+  }
+
+  /** The number of failed attempts without the loss of the last worker, which has a back-off if it has counted. */
+  attemptsBeforeLoss(slot: number): number {
+    const { attempts, notBefore } = this.tasks;
+    return Math.max(attempts[slot]! - (notBefore[slot]! > 0 ? 1 : 0), 0);
+  }
+
+  /**
+   * Puts the task back into its mailbox. `deliveries` is its number of deliveries so far, and it must not be delivered
+   * again before `notBefore`. `counts` says whether this was an attempt. The `marks` are flags that it gets; `Flag.lost`
+   * is only about the last worker.
+   */
+  release(slot: number, deliveries: number, notBefore: number, counts: boolean, marks = 0): void {
+    this.unlease(slot);
+    this.tasks.flags[slot] = (this.tasks.flags[slot]! & ~Flag.lost) | marks;
+    this.tasks.deliveries[slot] = deliveries;
+    this.tasks.notBefore[slot] = notBefore;
+    if (counts && this.tasks.attempts[slot]! < 255) this.tasks.attempts[slot]!++;
+  }
+
+  /** Lets a schedule wait for its next time. Its last run was due at `last`. */
+  repeat(slot: number, last: number, next: number): void {
+    this.tasks.accepted[slot] = last;
+    this.tasks.notBefore[slot] = next;
+  }
+
+  /** Ends the task and frees its slot. Its id stays known, with that outcome. */
+  finish(slot: number, outcome: number): void {
+    const entry = this.tasks.entry[slot]!;
+    if (entry !== NONE) this.dedup.finish(entry, outcome);
+    this.remove(slot);
+  }
+
+  /** Removes a duplicate: a task whose id was already known. */
+  drop(slot: number): void {
+    const entry = this.tasks.entry[slot]!;
+    // A copy of the first task with that id may have arrived since, and is live.
+    if (entry !== NONE && this.dedup.slot(entry) === slot) this.dedup.detach(entry);
+    this.remove(slot);
+  }
+
+  /** Makes the task a dead letter in `dead:<mailbox>`. */
+  kill(slot: number, deliveries: number, death: Death, counts: boolean): void {
+    const { tasks } = this;
+    this.unlease(slot);
+    tasks.deliveries[slot] = deliveries;
+    if (counts && tasks.attempts[slot]! < 255) tasks.attempts[slot]!++;
+    this.rehome(slot, deadMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
+    tasks.state[slot] = State.dead;
+    this.deaths.set(slot, death);
+  }
+
+  /** Makes a task that was just added a dead letter, or a result that was just added a kept one. */
+  bury(slot: number, death: Death): void {
+    const { tasks } = this;
+    tasks.state[slot] = State.dead;
+    this.deaths.set(slot, death);
+    if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
+  }
+
+  /** Returns a dead letter to its original mailbox, as if it had been accepted at `now`, with no attempts yet. */
+  revive(slot: number, now: number): void {
+    const { tasks } = this;
+    this.rehome(slot, livingMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
+    tasks.state[slot] = State.queued;
+    tasks.attempts[slot] = 0;
+    tasks.accepted[slot] = now;
+    tasks.notBefore[slot] = 0;
+    tasks.deadline[slot] = 0;
+    tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect);
+    this.deaths.delete(slot);
+  }
+
+  /** Notes that the bytes of the task are now in another record. */
+  relocate(slot: number, batch: number, offset: number): void {
+    this.batches.retain(batch);
+    this.batches.release(this.tasks.batch[slot]!);
+    this.batches.place(batch, this.tasks.order[slot]!, slot);
+    this.moved.set(this.tasks.order[slot]!, slot);
+    this.tasks.batch[slot] = batch;
+    this.tasks.offset[slot] = offset;
+  }
+
+  /** The slots leased by that session, newest first. The yielded task may be changed while iterating. */
+  *leasesOf(session: number): Generator<number> {
+    let slot = session < this.leaseHead.length ? this.leaseHead[session]! : NONE;
+    while (slot !== NONE) {
+      const next = this.tasks.next[slot]!;
+      yield slot;
+      slot = next;
+    }
+  }
+
+  /** Whether a new checkpoint would allow the log to be cut further. */
+  get heldByCheckpoint(): boolean {
+    const oldest = this.batches.oldest();
+    const needed = oldest === NONE ? Infinity : this.batches.sequence(oldest);
+    // If nothing has followed the last checkpoint, a new one would only free the last one, which is not worth it.
+    const said = this.ownerSequence === this.checkpointEnd ? this.checkpointFrom : this.ownerSequence;
+    return this.checkpointCut < Math.min(needed, this.outbox.oldest(), said);
+  }
+
+  /** The {@link checkpointCut} of a checkpoint made now. */
+  get floor(): number {
+    const oldest = this.batches.oldest();
+    return Math.min(this.sequence + 1, oldest === NONE ? Infinity : this.batches.sequence(oldest));
+  }
+
+  /** Where the log may be cut: the records below are no longer needed. */
+  cut(): number {
+    const oldest = this.batches.oldest();
+    return Math.min(
+      oldest === NONE ? Infinity : this.batches.sequence(oldest),
+      this.outbox.oldest(),
+      this.checkpointCut,
+      this.ownerSequence,
+    );
+  }
+
+  private remove(slot: number): void {
+    const { tasks, mailboxes } = this;
+    this.unlease(slot);
+    const mailbox = tasks.mailbox[slot]!;
+    mailboxes.queued[mailbox]!--;
+    mailboxes.bytes[mailbox]! -= tasks.length[slot]!;
+    this.bytes -= tasks.length[slot]!;
+    if (tasks.state[slot] === State.dead) this.deaths.delete(slot);
+    else if (tasks.kind[slot] === Kind.result) this.resultBytes -= tasks.length[slot]!;
+    this.types.release(tasks.type[slot]!);
+    if (this.moved.size > 0) this.moved.delete(tasks.order[slot]!);
+    this.batches.release(tasks.batch[slot]!);
+    mailboxes.release(mailbox);
+    tasks.give(slot);
+  }
+
+  private unlease(slot: number): void {
+    const { tasks } = this;
+    if (tasks.state[slot] !== State.leased) return;
+    const session = tasks.session[slot]!;
+    const next = tasks.next[slot]!;
+    const prev = tasks.prev[slot]!;
+    if (prev === NONE) this.leaseHead[session] = next;
+    else tasks.next[prev] = next;
+    if (next !== NONE) tasks.prev[next] = prev;
+    tasks.next[slot] = NONE;
+    tasks.prev[slot] = NONE;
+    tasks.session[slot] = NONE;
+    this.sessions.release(session);
+    tasks.state[slot] = State.queued;
+    const mailbox = tasks.mailbox[slot]!;
+    this.mailboxes.leased[mailbox]!--;
+    this.mailboxes.queued[mailbox]!++;
+  }
+
+  private rehome(slot: number, name: string): void {
+    const { tasks, mailboxes } = this;
+    const from = tasks.mailbox[slot]!;
+    const to = mailboxes.acquire(name);
+    mailboxes.queued[from]!--;
+    mailboxes.bytes[from]! -= tasks.length[slot]!;
+    mailboxes.queued[to]!++;
+    mailboxes.bytes[to]! += tasks.length[slot]!;
+    tasks.mailbox[slot] = to;
+    mailboxes.release(from);
+  }
+}

@@ -1,0 +1,195 @@
+import { TaskFailedError } from '../../client/failures.ts';
+import type { Hub, TaskInfo, TaskInput, TaskProgress, TaskResult, TaskState } from '../../client/index.ts';
+import type { Clock } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import { systemRandom } from '../../std/system.ts';
+import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+
+/** Interval of lookups of a task that another process has published, in milliseconds. */
+const POLL_MS = 250;
+/** Bytes of returned results that are cached, because results that are too large to keep exist nowhere else. */
+const CACHE_BYTES = 32 * 1024 * 1024;
+/** Bytes that a cached result counts for besides its payload. */
+const ENTRY_BYTES = 4096;
+/** How long a cancelled call can be retried. Later, the same question may well have another answer. */
+const RETRY_MS = 10 * 60_000;
+const UNFINISHED = new Set<TaskState>(['queued', 'delayed', 'running', 'unknown']);
+
+/** One tool call that waits for a result. */
+export interface Waiter {
+  /** Aborted when the call stops waiting. The task goes on. */
+  readonly signal: AbortSignal;
+  readonly onProgress: (progress: TaskProgress) => void;
+}
+
+/** A task that this process has published, and whose result the model does not have yet. */
+interface OpenTask {
+  readonly to: string;
+  /** The mailbox and payload, to recognize a retried call. */
+  readonly key: string;
+  readonly result: Promise<TaskResult>;
+  readonly request: AbortController;
+  readonly waiters: Set<Waiter>;
+  progress?: TaskProgress;
+  hasEnded: boolean;
+  /** Until when an identical call counts as a retry of the cancelled call that published the task. */
+  retryUntilMs: number;
+}
+
+/**
+ * The tasks of an MCP server. Their results are kept at the broker, and their ids contain their mailboxes, so a
+ * restarted server finds a result by the id alone.
+ */
+export class McpTasks {
+  private readonly clock: Clock;
+  private readonly open = new Map<string, OpenTask>();
+  private readonly returned = new RecentKeys<TaskResult>(
+    CACHE_BYTES,
+    ({ payload }) => payload.length + ENTRY_BYTES,
+  );
+
+  constructor(clock: Clock) {
+    this.clock = clock;
+  }
+
+  /** Publishes a task, and returns its id. If an identical task was recently abandoned, returns its id instead. */
+  ask(hub: Hub, to: string, payload: TaskInput['payload']): string {
+    const key = JSON.stringify([to, payload]);
+    for (const [id, task] of this.open) {
+      if (task.key !== key || task.retryUntilMs <= this.clock.now()) continue;
+      task.retryUntilMs = 0;
+      return id;
+    }
+    const id = newId(to);
+    const request = new AbortController();
+    const onProgress = (progress: TaskProgress): void => {
+      task.progress = progress;
+      for (const waiter of task.waiters) waiter.onProgress(progress);
+    };
+    const result = hub
+      .request({ to, id, payload, keepResult: true }, { signal: request.signal, onProgress })
+      .catch((error: unknown) => {
+        if (error instanceof TaskFailedError) return error.result;
+        this.open.delete(id);
+        throw error;
+      });
+    const task: OpenTask = {
+      to,
+      key,
+      result,
+      request,
+      waiters: new Set(),
+      hasEnded: false,
+      retryUntilMs: 0,
+    };
+    result.then(() => (task.hasEnded = true)).catch(() => {});
+    this.open.set(id, task);
+    return id;
+  }
+
+  /** Records that the client has cancelled the call that published a task, so the model has not seen its id. */
+  abandon(id: string): void {
+    const task = this.open.get(id);
+    if (task !== undefined) task.retryUntilMs = this.clock.now() + RETRY_MS;
+  }
+
+  /** The tasks that have ended, but whose results the model has not fetched. */
+  unread(): { readonly id: string; readonly to: string }[] {
+    return [...this.open].filter(([, { hasEnded }]) => hasEnded).map(([id, { to }]) => ({ id, to }));
+  }
+
+  /** The mailbox of a task; undefined if the id is not from {@link ask}. */
+  mailboxOf(id: string): string | undefined {
+    const hex = /^[\da-f]{16}_((?:[\da-f]{2})+)$/.exec(id)?.[1];
+    return hex === undefined ? this.open.get(id)?.to : Buffer.from(hex, 'hex').toString();
+  }
+
+  /**
+   * Waits for the result of a task, whatever its outcome. Resolves with undefined if the waiter's signal comes first.
+   *
+   * @throws HubError if the task was refused, is unknown, or has ended without a result that can be read.
+   */
+  async result(
+    hub: Hub,
+    id: string,
+    mailbox: string | undefined,
+    waiter: Waiter,
+  ): Promise<TaskResult | undefined> {
+    const task = this.open.get(id);
+    const stopped = new Promise<undefined>((resolve) => {
+      if (waiter.signal.aborted) resolve(undefined);
+      waiter.signal.addEventListener('abort', () => resolve(undefined));
+    });
+    if (task === undefined)
+      return this.returned.get(id) ?? Promise.race([this.poll(hub, id, mailbox, waiter), stopped]);
+    if (task.progress !== undefined) waiter.onProgress(task.progress);
+    task.waiters.add(waiter);
+    const result = await Promise.race([task.result, stopped]).finally(() => task.waiters.delete(waiter));
+    if (result === undefined) return undefined;
+    this.open.delete(id);
+    this.returned.set(id, result);
+    return result;
+  }
+
+  /** Cancels a task or a schedule. @throws HubError `not_found` if it is unknown or has ended. */
+  async cancel(hub: Hub, id: string): Promise<void> {
+    const task = this.open.get(id);
+    const named = { id, mailbox: this.mailboxOf(id) };
+    let outcome = await hub.cancel(named);
+    if (outcome === 'not_found' && task !== undefined) {
+      // The publish is being retried. Stop that, and cancel a try that may have been accepted meanwhile.
+      task.request.abort();
+      outcome = (await hub.cancel(named)) === 'too_late' ? 'too_late' : 'cancelled';
+    }
+    if (outcome === 'cancelled') return void this.open.delete(id);
+    const why = outcome === 'too_late' ? ': it has already ended' : '';
+    throw new HubError('not_found', `there is no open task ${id}${why}`);
+  }
+
+  private async poll(
+    hub: Hub,
+    id: string,
+    given: string | undefined,
+    { signal, onProgress }: Waiter,
+  ): Promise<TaskResult | undefined> {
+    let mailbox = given;
+    let reportedAtMs = 0;
+    while (!signal.aborted) {
+      const info = await hub.getTask({ mailbox, id, includeResult: true });
+      if (info?.result !== undefined) return info.result;
+      if (info === undefined || !UNFINISHED.has(info.state)) throw noResult(id, mailbox, info);
+      // Without its mailbox, the task could not be found once it has ended.
+      mailbox ??= info.mailbox;
+      if (info.progress !== undefined && info.progress.updatedAtMs !== reportedAtMs) {
+        reportedAtMs = info.progress.updatedAtMs;
+        onProgress(info.progress);
+      }
+      await sleep(this.clock, POLL_MS);
+    }
+    return undefined;
+  }
+}
+
+/** A random id, followed by the mailbox in hexadecimal if that fits. */
+function newId(mailbox: string): string {
+  const random = systemRandom.token(8);
+  const id = `${random}_${Buffer.from(mailbox).toString('hex')}`;
+  return id.length <= MAX_ID_BYTES ? id : random;
+}
+
+function noResult(id: string, mailbox: string | undefined, info: TaskInfo | undefined): HubError {
+  if (info !== undefined) {
+    const why = 'it was not kept, its retention time is over, or you may not read it';
+    return new HubError(
+      'not_found',
+      `task ${id} has ended (${info.state}), but its result is not available: ${why}`,
+    );
+  }
+  const message =
+    mailbox === undefined
+      ? `there is no unfinished task ${id}; if it has ended, call get_result with its agent, too`
+      : `the broker knows no task ${id} for ${mailbox}: the id is wrong, the task was never accepted or has been deleted, or you may not read it`;
+  return new HubError('not_found', message);
+}

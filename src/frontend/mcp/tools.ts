@@ -1,0 +1,273 @@
+import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
+import { McpServer } from '@modelcontextprotocol/server';
+import { z } from 'zod';
+import type { Hub, TaskProgress, TaskQuery } from '../../client/index.ts';
+import { within } from '../../client/timeout.ts';
+import type { Clock } from '../../std/clock.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
+import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { span } from '../../cli/format.ts';
+import { contentOf, text } from './content.ts';
+import type { McpTasks, Waiter } from './tasks.ts';
+import { isServed, whatWasMeant } from '../../cli/suggestions.ts';
+import { whyOf, withoutResults } from '../../cli/tasks.ts';
+
+/** The most agents that are listed. A model can't choose among more. */
+const LISTED = 1000;
+
+/** The most tasks that are listed. */
+const TASKS = 100;
+
+/** How long to find out why there is no result yet. */
+const HINT_MS = 1000;
+
+const AGENT = z
+  .string()
+  .describe('An agent, such as planner, or type:<capability> for any agent that has the capability');
+const TASK = z
+  .union([z.string(), z.record(z.string(), z.unknown()), z.array(z.unknown())])
+  .describe('What the agent gets: a text, or an object or array if it expects JSON');
+
+const INSTRUCTIONS = `Other agents can do work for you. list_agents says which there are; ask_agent gives one of them a \
+task. Some take long: then you get the id of the task, and get_result waits for the result. You can ask several at a time.`;
+
+/** Options of {@link mcpServer}. */
+export interface McpOptions {
+  /** Resolves with the connection to the broker. Called for each tool call, which fails if this rejects. */
+  readonly connection: () => Promise<Hub>;
+  readonly tasks: McpTasks;
+  readonly clock: Clock;
+  readonly version: string;
+  /** How long a call waits for a result, in milliseconds. */
+  readonly waitMs: number;
+}
+
+/**
+ * A server of the Model Context Protocol that lets a model give tasks to agents
+ * (https://modelcontextprotocol.io/specification).
+ */
+export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOptions): McpServer {
+  const server = new McpServer({ name: 'agenthub', version }, { instructions: INSTRUCTIONS });
+
+  server.registerTool(
+    'list_agents',
+    {
+      description: 'List the agents that are connected, by the names under which ask_agent reaches them.',
+      annotations: { readOnlyHint: true },
+    },
+    async () => text(await listed(await connection()).catch(unlisted)),
+  );
+
+  server.registerTool(
+    'list_tasks',
+    {
+      description:
+        'List tasks of all agents, the oldest first, with what each waits for, who works on it, or why it was given up.',
+      inputSchema: z.object({
+        agent: z.string().optional().describe('Only tasks for this agent or type:<capability>'),
+        state: z
+          .enum(['queued', 'delayed', 'running', 'dead', 'succeeded'])
+          .optional()
+          .describe('dead: given up. succeeded: finished tasks whose results get_result can read'),
+      }),
+      annotations: { readOnlyHint: true },
+    },
+    async ({ agent, state }) => {
+      const unread = tasks
+        .unread()
+        .filter(({ to }) => state === undefined && (agent ?? to) === to)
+        .map(({ id, to }) => `${id} for ${to}: ended, get_result has the result`);
+      const others = await listedTasks(await connection(), clock.now(), agent, state && [state]);
+      return text([...unread.slice(-TASKS), ...others].join('\n') || 'There are no such tasks.');
+    },
+  );
+
+  server.registerTool(
+    'ask_agent',
+    {
+      description:
+        'Give an agent a task, and wait for its result. If this call times out, the task goes on: repeat the call with the same arguments to wait for it again.',
+      inputSchema: z.object({ agent: AGENT, task: TASK }),
+    },
+    async ({ agent, task }, context) => {
+      const hub = await connection();
+      const { signal } = context.mcpReq;
+      signal.throwIfAborted();
+      const id = tasks.ask(hub, agent, task);
+      signal.addEventListener('abort', () => tasks.abandon(id));
+      return outcome(hub, { id, mailbox: agent, offset: 0 }, context);
+    },
+  );
+
+  server.registerTool(
+    'get_result',
+    {
+      description:
+        'Wait for the result of a task that ask_agent has not had in time, or read on in a truncated result.',
+      inputSchema: z.object({
+        task_id: z.string(),
+        offset: z
+          .number()
+          .int()
+          .min(0)
+          .optional()
+          .describe('Where to read on in a truncated result, in bytes'),
+        agent: z
+          .string()
+          .optional()
+          .describe('The agent of the task; only needed if ask_agent did not start it'),
+      }),
+      annotations: { readOnlyHint: true },
+    },
+    async ({ task_id: id, offset = 0, agent }, context) =>
+      outcome(await connection(), { id, mailbox: tasks.mailboxOf(id) ?? agent, offset }, context),
+  );
+
+  server.registerTool(
+    'repeat_task',
+    {
+      description:
+        'Give an agent a task again and again, such as every morning. You do not get the results, so the task must say what to do with them.',
+      inputSchema: z.object({
+        agent: AGENT,
+        task: TASK,
+        task_id: z
+          .string()
+          .describe('A name for it, such as morning-news. To change it, use the same name and agent again'),
+        cron: z.string().describe('When: minute, hour, day of the month, month, weekday'),
+        time_zone: z.string().describe('Where these times are, such as Europe/Berlin'),
+      }),
+    },
+    async ({ agent, task, task_id: id, cron, time_zone: timeZone }) => {
+      const hub = await connection();
+      const { duplicate } = await hub.publish({ to: agent, id, payload: task, repeat: { cron, timeZone } });
+      // An unchanged schedule is a duplicate, too, and goes on.
+      if (duplicate === true && (await hub.getTask({ mailbox: agent, id }))?.repeat === undefined)
+        throw new HubError(
+          'conflict',
+          `nothing was scheduled: the task_id ${id} is already used; choose another`,
+        );
+      return text(`Task ${id} repeats. list_tasks says when it is next, and cancel_task ends it.`);
+    },
+  );
+
+  server.registerTool(
+    'cancel_task',
+    {
+      description: 'Stop the work on a task whose result is not needed any more, or end a task that repeats.',
+      inputSchema: z.object({ task_id: z.string() }),
+    },
+    async ({ task_id: id }) => {
+      await tasks.cancel(await connection(), id);
+      return text(`Task ${id} is cancelled.`);
+    },
+  );
+
+  /** The result of a task or, if it takes long, how to get it later. A cancelled call leaves the task running. */
+  async function outcome(
+    hub: Hub,
+    {
+      id,
+      mailbox,
+      offset,
+    }: { readonly id: string; readonly mailbox: string | undefined; readonly offset: number },
+    { mcpReq }: ServerContext,
+  ): Promise<CallToolResult> {
+    const timeout = new AbortController();
+    const timer = clock.after(waitMs, () => timeout.abort());
+    const report = reporterOf(mcpReq);
+    let progress: TaskProgress | undefined;
+    const waiter: Waiter = {
+      signal: AbortSignal.any([mcpReq.signal, timeout.signal]),
+      onProgress: (latest) => report((progress = latest)),
+    };
+    const result = await tasks.result(hub, id, mailbox, waiter).finally(() => timer.cancel());
+    if (result !== undefined) return contentOf(result, offset);
+    mcpReq.signal.throwIfAborted();
+    return text(await stateOf(hub, clock, id, mailbox, progress));
+  }
+
+  return server;
+}
+
+/** Passes progress on to an application that wants to hear of it. */
+function reporterOf({ _meta, notify }: ServerContext['mcpReq']): Waiter['onProgress'] {
+  const progressToken = _meta?.progressToken;
+  if (progressToken === undefined) return () => {};
+  let reported = 0;
+  return ({ percent, message }) => {
+    // The protocol wants each number to be higher than the last.
+    reported = Math.max(percent, reported + 0.001);
+    const params = { progressToken, progress: reported, total: 100, message };
+    notify({ method: 'notifications/progress', params }).catch(() => {});
+  };
+}
+
+/** Why there is no result yet, and what to do about it. */
+async function stateOf(
+  hub: Hub,
+  clock: Clock,
+  id: string,
+  to: string | undefined,
+  progress: TaskProgress | undefined,
+): Promise<string> {
+  const advice = 'Call get_result with this task_id to wait for it.';
+  if (hub.state === 'reconnecting')
+    return `Task ${id} has an unknown state, because the broker can't be reached. ${advice}`;
+  let why = progress && `It is at ${progress.percent} %${progress.message && `: ${progress.message}`}.`;
+  // Without a connection, the question would take longer than an application waits.
+  if (why === undefined && to !== undefined)
+    await within(
+      clock,
+      HINT_MS,
+      hintFor(hub, to).then((hint) => (why = hint)),
+    );
+  return [`Task ${id} is not done yet.`, why, advice].filter(Boolean).join(' ');
+}
+
+/** What to know if nobody works for the agent. Who may not see mailboxes is told nothing. */
+async function hintFor(hub: Hub, to: string): Promise<string> {
+  if (await isServed(hub, to).catch(() => true)) return '';
+  return `Nobody works for ${to} now. ${await whatWasMeant(hub, to)}`.trimEnd();
+}
+
+/** Who works on what, one mailbox per line. */
+async function listed(hub: Hub): Promise<string> {
+  const { agents, nextPageToken } = await hub.call(Admin.method.listAgents, { pageSize: LISTED });
+  const workers = new Map<string, { free: number; busy: number }>();
+  for (const { mailbox, listener, inFlight } of agents) {
+    if (listener || mailbox.startsWith('reply:')) continue;
+    const one = workers.get(mailbox) ?? { free: 0, busy: 0 };
+    if (inFlight > 0) one.busy++;
+    else one.free++;
+    workers.set(mailbox, one);
+  }
+  if (workers.size === 0) return 'No agents are connected. Tasks for an agent wait until it is.';
+  const lines = [...workers].map(([mailbox, { free, busy }]) => `${mailbox} (${free} free, ${busy} busy)`);
+  return [...lines.sort(), ...(nextPageToken === '' ? [] : ['and more'])].join('\n');
+}
+
+/** The first tasks, one per line. */
+async function listedTasks(
+  hub: Hub,
+  now: number,
+  agent?: string,
+  states?: TaskQuery['states'],
+): Promise<string[]> {
+  const lines: string[] = [];
+  const query = { mailbox: agent, states, pageSize: TASKS + 1 };
+  for await (const task of withoutResults(hub.listTasks(query))) {
+    if (lines.length === TASKS) return [...lines, 'and more'];
+    const why = task.state === 'running' ? `${task.executor} works on it` : whyOf(task);
+    const facts = [task.state, `${span(now - task.acceptedAtMs)} old`, why].filter(Boolean);
+    lines.push(`${task.id} for ${task.mailbox}: ${facts.join(', ')}`);
+  }
+  return lines;
+}
+
+/** What to do without the list. A policy has to allow it, and `ask_agent` works without. */
+function unlisted(error: unknown): string {
+  if (toHubError(error).code !== 'permission') throw error;
+  return 'You are not allowed to list the agents, but ask_agent reaches them: ask the user for the name of one. \
+An administrator can allow the list by a rule of the policy with admin: [listAgents].';
+}

@@ -1,0 +1,378 @@
+import {
+  close,
+  constants,
+  fdatasync,
+  fsync,
+  ftruncate,
+  open,
+  read,
+  readdir,
+  readdirSync,
+  rename,
+  stat,
+  statfs,
+  unlink,
+  writev,
+  writevSync,
+} from 'node:fs';
+import { mkdir, open as openFile, readdir as listFolder, realpath } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { HubError } from '../../std/errors.ts';
+import { systemClock } from '../../std/system.ts';
+import { DirectWrites } from '../direct-writes.ts';
+import { type FolderLock, lockFolder } from './lock.ts';
+import { decodeHeader, HEADER_BYTES, segmentNumber } from './segment.ts';
+import type { Done, Storage, StorageError, StoredFile, WritableFile } from './storage.ts';
+
+type Written = [error: StorageError | null, bytes: number];
+type Writev = (
+  fd: number,
+  chunks: readonly Uint8Array[],
+  position: number,
+  done: (...written: Written) => void,
+) => void;
+
+const NOTHING = new Uint8Array(0);
+/** On other platforms, the flag is missing, or does not reach the device like fdatasync does. */
+const WRITE_THROUGH = process.platform === 'linux' ? constants.O_DSYNC : 0;
+
+/**
+ * How many removed files are kept to be reused for new segments. On file systems that discard blocks at once, deleting
+ * a file of 64 MiB stops all writes for 40 ms, several times a minute under load.
+ */
+const SPARES = 2;
+const SPARE = '.spare';
+/** No removed files are kept if the device has fewer free bytes than this. */
+const SCARCE = 1024 ** 3;
+
+/**
+ * Whether the folder contains the log of a broker.
+ *
+ * @throws HubError `invalid` if it can't be read.
+ */
+export function hasLog(folder: string): boolean {
+  return segmentsIn(folder).length > 0;
+}
+
+/**
+ * With how many shards the log in that folder was made, or undefined if it is damaged.
+ *
+ * @throws HubError `invalid` if it can't be read.
+ */
+export async function shardsOf(folder: string): Promise<number | undefined> {
+  const [name = ''] = segmentsIn(folder);
+  const path = join(folder, name);
+  await using file = await openFile(path).catch((cause: unknown) => Promise.reject(unusable(folder, cause)));
+  const { buffer } = await file.read(Buffer.alloc(HEADER_BYTES));
+  const identity = decodeHeader(buffer, segmentNumber(name) ?? 0, path);
+  return identity instanceof HubError ? undefined : identity?.shards;
+}
+
+/**
+ * The names of the segments in the folder, oldest first.
+ *
+ * @throws HubError `invalid` if it can't be read.
+ */
+export function segmentsIn(folder: string): string[] {
+  try {
+    return readdirSync(folder)
+      .filter((name) => segmentNumber(name) !== undefined)
+      .sort();
+  } catch (cause) {
+    if ((cause as StorageError).code === 'ENOENT') return [];
+    throw unusable(folder, cause);
+  }
+}
+
+/** The error for a folder that this user can't use. */
+export function unusable(folder: string, cause: unknown): HubError {
+  const problem = Error.isError(cause) ? cause.message : String(cause);
+  const message = `${folder} can't hold the log: ${problem}; let this user write there, or choose another folder`;
+  return new HubError('invalid', message, { field: 'data.dir', cause });
+}
+
+/** A folder in the file system that only this process uses. */
+export class DiskStorage implements Storage {
+  readonly folder: string;
+  readonly #lock: FolderLock;
+  readonly #spares: string[];
+  readonly #direct: DirectWrites;
+  #scarce = false;
+
+  /**
+   * Locks `folder`, and creates it if necessary.
+   *
+   * @throws HubError `conflict` if another process uses it, `invalid` if it can't be used.
+   */
+  static async open(folder: string, direct = new DirectWrites(systemClock)): Promise<DiskStorage> {
+    try {
+      await makeFolder(resolve(folder));
+      const path = await realpath(folder);
+      const lock = await lockFolder(path);
+      return new DiskStorage(path, lock, await listFolder(path), direct);
+    } catch (cause) {
+      throw cause instanceof HubError ? cause : unusable(folder, cause);
+    }
+  }
+
+  private constructor(folder: string, lock: FolderLock, names: readonly string[], direct: DirectWrites) {
+    this.folder = folder;
+    this.#direct = direct;
+    this.#lock = lock;
+    this.#spares = names.filter((name) => name.endsWith(SPARE));
+  }
+
+  list(done: (error: StorageError | undefined, files: readonly StoredFile[]) => void): void {
+    readdir(this.folder, (error, names) => {
+      if (error !== null) return done(error, []);
+      const files: StoredFile[] = [];
+      let left = names.length;
+      let failure: StorageError | undefined;
+      if (left === 0) return done(undefined, files);
+      for (const name of names) {
+        stat(this.#path(name), (error, stats) => {
+          if (error === null) files.push({ name, size: stats.size });
+          else if (error.code !== 'ENOENT') failure = error;
+          if (--left === 0) done(failure, files);
+        });
+      }
+    });
+  }
+
+  read(
+    name: string,
+    position: number,
+    length: number,
+    done: (error: StorageError | undefined, bytes: Uint8Array) => void,
+  ): void {
+    open(this.#path(name), constants.O_RDONLY, (error, fd) => {
+      if (error !== null) return done(error, NOTHING);
+      const bytes = Buffer.allocUnsafeSlow(length);
+      const finish = (error: StorageError | null, count: number): void => {
+        close(fd, () => {
+          if (error !== null) done(error, NOTHING);
+          else done(undefined, bytes.subarray(0, count));
+        });
+      };
+      const from = (at: number): void => {
+        read(fd, bytes, at, length - at, position + at, (error, count) => {
+          if (error !== null || count === 0 || at + count === length) finish(error, at + count);
+          else from(at + count);
+        });
+      };
+      from(0);
+    });
+  }
+
+  create(
+    name: string,
+    start: Uint8Array,
+    size: number,
+    durable: boolean,
+    done: (error: StorageError | undefined, file: WritableFile | undefined) => void,
+  ): void {
+    // The file gets its final name once it is complete.
+    const spare = size > start.length ? this.#spares.pop() : undefined;
+    const unnamed = spare ?? name + SPARE;
+    this.#openFile(unnamed, constants.O_CREAT, durable, (error, file) => {
+      if (file === undefined) return done(error, undefined);
+      const failed = (error: StorageError): void => {
+        file.close(() => unlink(this.#path(unnamed), () => done(error, undefined)));
+      };
+      file.write([start], 0, (error) => {
+        if (error !== undefined) return failed(error);
+        file.resize(Math.max(size, start.length), (error) => {
+          if (error !== undefined) return failed(error);
+          rename(this.#path(unnamed), this.#path(name), (error) => {
+            if (error !== null) return failed(error);
+            this.#syncFolder((error) => {
+              if (error !== undefined) failed(error);
+              else done(undefined, file);
+            });
+          });
+        });
+      });
+    });
+  }
+
+  open(
+    name: string,
+    durable: boolean,
+    done: (error: StorageError | undefined, file: WritableFile | undefined) => void,
+  ): void {
+    this.#openFile(name, 0, durable, done);
+  }
+
+  remove(names: readonly string[], done: Done): void {
+    const [name, ...rest] = names;
+    if (name === undefined) return this.#syncFolder(done);
+    const removed = (error: StorageError | null): void => {
+      if (error !== null && error.code !== 'ENOENT') done(error);
+      else this.remove(rest, done);
+    };
+    if (this.#scarce || this.#spares.length >= SPARES) return unlink(this.#path(name), removed);
+    const spare = name + SPARE;
+    rename(this.#path(name), this.#path(spare), (error) => {
+      if (error === null) this.#spares.push(spare);
+      removed(error);
+    });
+  }
+
+  free(done: (bytes: number) => void): void {
+    statfs(this.folder, (error, stats) => {
+      const bytes = error === null ? stats.bavail * stats.bsize : Infinity;
+      this.#scarce = bytes < SCARCE;
+      if (this.#scarce) for (const spare of this.#spares.splice(0)) unlink(this.#path(spare), () => {});
+      done(bytes);
+    });
+  }
+
+  close(): Promise<void> {
+    return this.#lock.release();
+  }
+
+  #path(name: string): string {
+    return join(this.folder, name);
+  }
+
+  #openFile(
+    name: string,
+    flags: number,
+    durable: boolean,
+    done: (error: StorageError | undefined, file: WritableFile | undefined) => void,
+  ): void {
+    const through = durable ? WRITE_THROUGH : 0;
+    open(this.#path(name), constants.O_RDWR | flags | through, (error, fd) => {
+      if (error !== null) done(error, undefined);
+      else if (through !== 0) done(undefined, new DiskFile(fd, false, this.#writeThrough));
+      else done(undefined, new DiskFile(fd, durable, writev));
+    });
+  }
+
+  /** Like `writev`, but on this thread if that is better. */
+  readonly #writeThrough: Writev = (fd, chunks, position, done) => {
+    const isDirect = this.#direct.suits(chunks.reduce((bytes, { length }) => bytes + length, 0));
+    const ended = this.#direct.time(isDirect);
+    if (isDirect) {
+      const [error, written] = writeNow(fd, chunks, position);
+      ended();
+      return systemClock.next(() => done(error, written));
+    }
+    writev(fd, chunks, position, (error, written) => {
+      ended();
+      done(error, written);
+    });
+  };
+
+  /** Makes the file names in the folder durable. */
+  #syncFolder(done: Done): void {
+    if (process.platform === 'win32') return done(undefined);
+    open(this.folder, constants.O_RDONLY, (error, fd) => {
+      if (error !== null) return done(error);
+      fsync(fd, (error) => close(fd, () => done(error ?? undefined)));
+    });
+  }
+}
+
+class DiskFile implements WritableFile {
+  readonly #fd: number;
+  /** Whether to flush after each write. */
+  readonly #flush: boolean;
+  readonly #writev: Writev;
+  #running = 0;
+  #onQuiet: (() => void) | undefined;
+
+  constructor(fd: number, flush: boolean, write: Writev) {
+    this.#fd = fd;
+    this.#flush = flush;
+    this.#writev = write;
+  }
+
+  write(chunks: readonly Uint8Array[], position: number, done: Done): void {
+    const finish = this.#begin(done);
+    const from = (chunks: readonly Uint8Array[], position: number): void => {
+      this.#writev(this.#fd, chunks, position, (error, written) => {
+        if (error !== null) return finish(error);
+        const rest = without(chunks, written);
+        if (rest.length > 0) from(rest, position + written);
+        else if (this.#flush) fdatasync(this.#fd, finish);
+        else finish(null);
+      });
+    };
+    from(chunks, position);
+  }
+
+  sync(done: Done): void {
+    fdatasync(this.#fd, this.#begin(done));
+  }
+
+  resize(size: number, done: Done): void {
+    const finish = this.#begin(done);
+    ftruncate(this.#fd, size, (error) => {
+      if (error === null) fsync(this.#fd, finish);
+      else finish(error);
+    });
+  }
+
+  close(done: Done): void {
+    const run = (): void => close(this.#fd, (error) => done(error ?? undefined));
+    if (this.#running === 0) run();
+    else this.#onQuiet = run;
+  }
+
+  /** Counts an operation as running until the returned function is called. */
+  #begin(done: Done): (error: StorageError | null) => void {
+    this.#running++;
+    return (error) => {
+      this.#running--;
+      const onQuiet = this.#running === 0 ? this.#onQuiet : undefined;
+      done(error ?? undefined);
+      onQuiet?.();
+    };
+  }
+}
+
+function writeNow(fd: number, chunks: readonly Uint8Array[], position: number): Written {
+  try {
+    return [null, writevSync(fd, chunks, position)];
+  } catch (error) {
+    return [error as StorageError, 0];
+  }
+}
+
+/**
+ * Creates a folder and its parents. With `recursive`, Node.js would loop for ever where no folder can be created, as in
+ * /proc.
+ */
+async function makeFolder(path: string): Promise<void> {
+  const missing = await makeOne(path);
+  if (missing === undefined) return;
+  if (dirname(path) === path) throw missing;
+  await makeFolder(dirname(path));
+  const refused = await makeOne(path);
+  if (refused !== undefined) throw refused;
+}
+
+/** Creates a folder unless it exists. Returns the error if its parent is missing. */
+async function makeOne(path: string): Promise<Error | undefined> {
+  try {
+    // Payloads are in it.
+    await mkdir(path, 0o700);
+    return undefined;
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === 'EEXIST') return undefined;
+    if (code === 'ENOENT') return error as Error;
+    throw error;
+  }
+}
+
+/** What remains of `chunks` after `written` bytes. */
+function without(chunks: readonly Uint8Array[], written: number): readonly Uint8Array[] {
+  let skip = written;
+  for (const [index, chunk] of chunks.entries()) {
+    if (skip < chunk.length) return [chunk.subarray(skip), ...chunks.slice(index + 1)];
+    skip -= chunk.length;
+  }
+  return [];
+}

@@ -1,0 +1,423 @@
+import type { Clock } from '../../std/clock.ts';
+import type { HubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import { closed, full, MAX_RECORD_BYTES, refusal } from '../append-errors.ts';
+import type { Catalog } from './record-index.ts';
+import { Follower } from '../follower.ts';
+import { SegmentWriter, type Sync } from './segment-writer.ts';
+import type { Append, Durability, Extent, Fill, Log, LogReader, Reading } from '../log.ts';
+import { Reclaimer, type Settle } from './segment-gc.ts';
+import { recover, type Recovered } from './recovery.ts';
+import { Replay } from './replay.ts';
+import { badGeneration, encodeMark, type Entry, KIND, OVERHEAD } from './segment.ts';
+import type { Space } from './segment-usage.ts';
+import type { Storage } from './storage.ts';
+
+/** How to open a {@link FileLog}. */
+export interface FileLogOptions {
+  /** Where the log is stored. The log takes ownership of it, and closes it. */
+  readonly storage: Storage;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** The number of shards. It is fixed when the store is created; any other number is refused later. */
+  readonly shards: number;
+  /** The name for a new store, such as a UUID. An existing store keeps its own. */
+  readonly generation: string;
+  readonly sync: Sync;
+  /** With `sync: interval`, the milliseconds between a write and its flush. Default: 1000. */
+  readonly syncIntervalMs?: number;
+  /**
+   * The size of a segment in bytes, at most 1 GiB. Space is reclaimed a segment at a time. Default: 64 MiB, or less if
+   * the log has little room.
+   */
+  readonly segmentBytes?: number;
+  /** The maximum size of the log on disk, in bytes. Default: limited only by the disk. */
+  readonly maxBytes?: number;
+  /** The maximum size of a record, in bytes. Default: 8 MiB. */
+  readonly maxRecordBytes?: number;
+}
+
+type AppendDone = Parameters<Log['append']>[2];
+
+interface Waiting extends Entry {
+  readonly settle: Settle;
+  /** Gives the record to the readers of its shard. */
+  readonly tell?: () => void;
+}
+
+interface Shard {
+  readonly catalog: Catalog;
+  readonly followers: Set<Follower>;
+  /** The last sequence number given to any append, and to an owner record. */
+  accepted: number;
+  acceptedOwner: number;
+}
+
+/**
+ * The limits of a single commit. They bound the time that later appends wait, and let a commit fit into one system
+ * call, which accepts 1024 buffers.
+ */
+const GROUP_BYTES = 8 * 1024 * 1024;
+const GROUP_RECORDS = 500;
+/** Offsets are 32-bit numbers. */
+const MAX_SEGMENT_BYTES = 1024 * 1024 * 1024;
+/**
+ * The share of the disk that a log may fill if no smaller limit is set. When the log is full, the records that settle
+ * tasks take up to a quarter more before it shrinks again, and that space must exist.
+ */
+const DISK_SHARE = 2 / 3;
+/** Milliseconds between checks of the free disk space. */
+const FREE_MS = 1000;
+
+/**
+ * A durable log in one folder: a single write-ahead log for all shards, with group commit.
+ *
+ * What is appended while one group is being written goes into the next. If a write fails, nothing of its group is
+ * stored, and neither is anything appended after it, since that may depend on it. So the fate of an append is unknown
+ * only if the log has failed for good. As no retry can reach the same log then, `Append.id` need not be remembered
+ * here.
+ */
+export class FileLog implements Log {
+  readonly shared = true;
+  readonly durability: Durability;
+  readonly shards: number;
+  /** The name of this store, which never changes. */
+  readonly generation: string;
+  readonly #storage: Storage;
+  readonly #clock: Clock;
+  readonly #maxBytes: number;
+  readonly #maxRecordBytes: number;
+  readonly #segmentBytes: number;
+  readonly #shards: readonly Shard[];
+  readonly #space: Space;
+  readonly #writer: SegmentWriter;
+  readonly #replay: Replay;
+  readonly #reclaimer: Reclaimer;
+  /** Records that wait to be written, one group per commit. */
+  #waiting: Waiting[][] = [];
+  #waitingBytes = 0;
+  #lastGroupBytes = 0;
+  #state: 'idle' | 'woken' | 'committing' = 'idle';
+  /** Whether records have been forgotten since the last mark was written. */
+  #unmarked = false;
+  #marks: ((failure: HubError | undefined) => void)[] = [];
+  #free = Infinity;
+  #freeAskedAt = -Infinity;
+  #closed: Promise<void> | undefined;
+  #whenIdle: (() => void) | undefined;
+
+  /** Opens the log in `options.storage`, or creates one there. Fails like {@link recover}. */
+  static open(options: FileLogOptions): Promise<FileLog> {
+    return new Promise((resolve, reject) => {
+      FileLog.recover(options, (error, log) => {
+        if (error === undefined) resolve(log as FileLog);
+        else void options.storage.close().finally(() => reject(error));
+      });
+    });
+  }
+
+  /**
+   * Like {@link open}, but without a promise, and the storage stays open after an error.
+   *
+   * Errors: `corrupt` (the store is damaged), `precondition` (it was created with another number of shards, or by
+   * another version), `invalid` (bad name for a store), `exhausted` (no room for the first segment), `unavailable` (the
+   * disk does not work).
+   */
+  static recover(
+    options: FileLogOptions,
+    done: (error: HubError | undefined, log: FileLog | undefined) => void,
+  ): void {
+    const { storage, logger, shards, generation } = options;
+    const bad = badGeneration(generation);
+    if (bad !== undefined) return options.clock.soon(() => done(bad, undefined));
+    recover(storage, logger, { shards, generation }, (error, recovered) => {
+      if (recovered === undefined) return done(error, undefined);
+      const log = new FileLog(options, recovered);
+      storage.free((bytes) => {
+        log.#free = bytes;
+        log.#writer.start(recovered.left, (failure) => {
+          if (failure !== undefined) return done(failure, undefined);
+          log.#grown();
+          done(undefined, log);
+        });
+      });
+    });
+  }
+
+  private constructor(options: FileLogOptions, recovered: Recovered) {
+    const { storage, clock, logger, sync, syncIntervalMs = 1000, segmentBytes = 64 * 1024 * 1024 } = options;
+    const { identity, catalogs, space } = recovered;
+    this.durability = sync === 'always' ? 'synced' : 'stored';
+    this.shards = identity.shards;
+    this.generation = identity.generation;
+    this.#storage = storage;
+    this.#clock = clock;
+    this.#maxBytes = options.maxBytes ?? Infinity;
+    this.#maxRecordBytes = options.maxRecordBytes ?? MAX_RECORD_BYTES;
+    this.#segmentBytes = Math.min(segmentBytes, MAX_SEGMENT_BYTES);
+    this.#space = space;
+    this.#shards = catalogs.map((catalog) => ({
+      catalog,
+      followers: new Set(),
+      accepted: catalog.next - 1,
+      acceptedOwner: catalog.owner,
+    }));
+    this.#writer = new SegmentWriter({
+      storage,
+      clock,
+      logger,
+      identity,
+      sync,
+      syncIntervalMs,
+      segmentBytes: () => this.#nextSegmentBytes(),
+      mark: () => encodeMark(catalogs),
+      onFailure: (failure) => this.#fail(failure),
+    });
+    this.#replay = new Replay(storage, clock, space, identity.generation);
+    this.#reclaimer = new Reclaimer({
+      storage,
+      clock,
+      logger,
+      catalogs,
+      space,
+      writer: this.#writer,
+      generation: identity.generation,
+      segmentBytes: () => this.#nextSegmentBytes(),
+      limit: () => this.#limit(),
+      enqueue: (entry, settle) => this.#enqueue({ ...entry, settle }),
+      mark: (settle) => {
+        this.#marks.push(settle);
+        this.#wake();
+      },
+      free: () => this.#free,
+    });
+  }
+
+  append(shard: number, append: Append, done: AppendDone): void {
+    const state = this.#shard(shard);
+    const { subject, bytes } = append;
+    const refused =
+      this.#writer.failure ??
+      (this.#closed === undefined ? undefined : closed()) ??
+      refusal(append, state.acceptedOwner, this.#maxRecordBytes) ??
+      (append.settles === true ? undefined : this.#overLimit(bytes));
+    if (refused !== undefined) {
+      this.#clock.soon(() => done(refused, 0));
+      return;
+    }
+    const sequence = ++state.accepted;
+    const owner = subject === 'owner';
+    if (owner) state.acceptedOwner = sequence;
+    const kind = owner ? KIND.owner : KIND.tasks;
+    const settle: Settle = (failure, segment, offset) => {
+      if (failure !== undefined) return done(failure, 0);
+      state.catalog.put(sequence, segment, offset, bytes.length);
+      if (owner) state.catalog.owner = sequence;
+      this.#space.hold(segment, OVERHEAD + bytes.length);
+      done(undefined, sequence);
+    };
+    const tell = (): void => {
+      for (const follower of state.followers) {
+        if (follower.live && follower.next <= sequence) follower.give(sequence, subject, bytes);
+      }
+    };
+    this.#enqueue({ kind, shard, sequence, bytes, settle, tell });
+  }
+
+  read(shard: number, from: number, reader: LogReader): Reading {
+    const { catalog, followers } = this.#shard(shard);
+    const follower = new Follower(reader, from, catalog.next, () => followers.delete(follower));
+    followers.add(follower);
+    const { failure } = this.#writer;
+    if (failure !== undefined) this.#clock.soon(() => follower.fail(failure));
+    else if (this.#closed === undefined) this.#replay.add(shard, catalog, follower);
+    return follower;
+  }
+
+  truncate(shard: number, before: number): void {
+    const { catalog } = this.#shard(shard);
+    const limit = Math.min(before, catalog.next, catalog.owner === 0 ? Infinity : catalog.owner);
+    if (limit <= catalog.first) return;
+    catalog.stretches(catalog.first, limit, (segment, _first, records, bytes) => {
+      this.#space.release(segment, OVERHEAD * records + bytes, records);
+    });
+    catalog.drop(limit);
+    this.#unmarked = true;
+    this.#reclaimer.check();
+  }
+
+  extent(shard: number): Extent {
+    const { first, next, bytes } = this.#shard(shard).catalog;
+    return { first, last: next - 1, bytes };
+  }
+
+  room(): number {
+    this.#askFree();
+    return Math.max(0, Math.min(this.#maxBytes - this.#space.used, this.#free) - this.#waitingBytes);
+  }
+
+  fill(): Fill {
+    this.#askFree();
+    return { taken: this.#space.used + this.#waitingBytes, limit: this.#limit() };
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= new Promise<void>((resolve) => {
+      this.#reclaimer.stop(() => {
+        this.#whenIdle = resolve;
+        // It proves that what is before it was durable, so damage there is not taken for a torn write.
+        this.#marks.push(() => {});
+        this.#wake();
+      });
+    })
+      .then(() => new Promise<void>((resolve) => this.#writer.close(() => resolve())))
+      .then(() => this.#storage.close());
+    return this.#closed;
+  }
+
+  #askFree(): void {
+    const now = this.#clock.now();
+    if (Math.abs(now - this.#freeAskedAt) < FREE_MS) return;
+    this.#freeAskedAt = now;
+    this.#storage.free((bytes) => {
+      this.#free = bytes;
+    });
+  }
+
+  /** The size in bytes at which the log is full. */
+  #limit(): number {
+    return Math.min(this.#maxBytes, (this.#space.used + this.#free) * DISK_SHARE);
+  }
+
+  /** With only a few segments, each would always hold something that is still needed, and none could be reclaimed. */
+  #nextSegmentBytes(): number {
+    return Math.min(this.#segmentBytes, Math.ceil(this.#limit() / 16));
+  }
+
+  #overLimit(bytes: Uint8Array): HubError | undefined {
+    const after = this.#space.used + this.#waitingBytes + OVERHEAD + bytes.length;
+    if (after <= this.#maxBytes) return undefined;
+    return full(
+      `the log in ${this.#storage.folder} has reached its limit of ${this.#maxBytes} bytes; finish tasks, or raise it`,
+      'data.maxBytes',
+    );
+  }
+
+  #enqueue(entry: Waiting): void {
+    const size = OVERHEAD + entry.bytes.length;
+    const group = this.#waiting.at(-1);
+    if (group !== undefined && group.length < GROUP_RECORDS && this.#lastGroupBytes + size <= GROUP_BYTES) {
+      group.push(entry);
+      this.#lastGroupBytes += size;
+    } else {
+      this.#waiting.push([entry]);
+      this.#lastGroupBytes = size;
+    }
+    this.#waitingBytes += size;
+    this.#wake();
+  }
+
+  #wake(): void {
+    if (this.#state !== 'idle') return;
+    this.#state = 'woken';
+    this.#clock.next(() => this.#flush());
+  }
+
+  #flush(): void {
+    if (this.#waiting.length === 0 && this.#marks.length === 0) return this.#idle();
+    this.#state = 'committing';
+    const group = this.#takeGroup();
+    this.#writer.commit(group, (failure, { segment, offset }) => {
+      if (failure !== undefined) {
+        this.#refuse(group, failure);
+      } else {
+        const size = sizeOf(group);
+        this.#free -= size;
+        const rolled = !this.#space.has(segment);
+        this.#space.extend(segment, offset + size);
+        let at = offset;
+        for (const { bytes, settle } of group) {
+          settle(undefined, segment, at);
+          at += OVERHEAD + bytes.length;
+        }
+        if (rolled) this.#reclaimer.check();
+      }
+      // Readers may take milliseconds, so the next write, if there is one, starts before they are called.
+      const busy = this.#waiting.length > 0;
+      if (busy) this.#flush();
+      if (failure === undefined) for (const { tell } of group) tell?.();
+      if (!busy) this.#flush();
+    });
+  }
+
+  #takeGroup(): Waiting[] {
+    const group = this.#waiting.shift() ?? [];
+    this.#waitingBytes -= sizeOf(group);
+    if (this.#unmarked || this.#marks.length > 0) group.push(this.#mark());
+    return group;
+  }
+
+  #mark(): Waiting {
+    const waiting = this.#marks;
+    this.#marks = [];
+    this.#unmarked = false;
+    const entry = encodeMark(this.#shards.map(({ catalog }) => catalog));
+    const settle: Settle = (failure) => {
+      if (failure !== undefined) this.#unmarked = true;
+      for (const done of waiting) done(failure);
+    };
+    return { ...entry, settle };
+  }
+
+  /** Refuses `group` and everything that was accepted after it. */
+  #refuse(group: readonly Waiting[], failure: HubError): void {
+    const refused = [...group, ...this.#waiting.flat()];
+    const marks = this.#marks;
+    this.#waiting = [];
+    this.#waitingBytes = 0;
+    this.#marks = [];
+    this.#freeAskedAt = -Infinity;
+    for (const state of this.#shards) {
+      state.accepted = state.catalog.next - 1;
+      state.acceptedOwner = state.catalog.owner;
+    }
+    for (const { settle } of refused) settle(failure, 0, 0);
+    for (const done of marks) done(failure);
+  }
+
+  /** Tells all readers that the log has failed. */
+  #fail(failure: HubError): void {
+    for (const { followers } of this.#shards) {
+      for (const follower of followers) follower.fail(failure);
+    }
+  }
+
+  #idle(): void {
+    this.#state = 'idle';
+    if (this.#whenIdle === undefined) return;
+    for (const { followers } of this.#shards) for (const follower of followers) follower.stop();
+    this.#whenIdle();
+    this.#whenIdle = undefined;
+  }
+
+  /** Notes where the log ends, and reclaims what the last process left behind. */
+  #grown(): void {
+    const { segment, offset } = this.#writer.end;
+    this.#space.extend(segment, offset);
+    this.#reclaimer.check();
+    this.room();
+  }
+
+  #shard(shard: number): Shard {
+    const state = this.#shards[shard];
+    if (state === undefined) throw new RangeError(`shard ${shard} of ${this.shards}`);
+    return state;
+  }
+}
+
+/** The size of `group` in a segment, in bytes. */
+function sizeOf(group: readonly Entry[]): number {
+  let size = 0;
+  for (const { bytes } of group) size += OVERHEAD + bytes.length;
+  return size;
+}

@@ -1,0 +1,170 @@
+import { randomBytes, randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { type FileHandle, open, readdir, readFile, unlink, writeFile } from 'node:fs/promises';
+import { connect, createServer, type Server } from 'node:net';
+import { hostname } from 'node:os';
+import { join } from 'node:path';
+import { sleep } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { systemClock } from '../../std/system.ts';
+
+/** A folder that only this process may use. */
+export interface FolderLock {
+  release(): Promise<void>;
+}
+
+const SOCKET_PREFIX = 'lock-';
+const LOCK_FILE = 'lock.json';
+/** The longest path of a socket that all systems accept. */
+const MAX_SOCKET_PATH = 100;
+/** Milliseconds to wait for the holder's name. A holder that does not answer still counts. */
+const ANSWER_MS = 250;
+/** Milliseconds after which a lock file that is still there is kept. */
+const SETTLE_MS = 100;
+/**
+ * Distinguishes this process from an earlier one with the same process id, which is common when a container is
+ * restarted.
+ */
+const SELF = randomBytes(8).toString('hex');
+/** The errors of systems or folders that don't support sockets. */
+const NO_SOCKETS = new Set(['EPERM', 'EACCES', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP']);
+
+/**
+ * Locks `folder` for as long as this process lives. The lock ends with the process, however it dies. It works between
+ * all processes on a machine, in any container, but not between machines that mount the same network volume.
+ *
+ * If the folder can't hold sockets, or `options.sockets` is false, a lock file is used instead.
+ *
+ * @throws HubError `conflict` if another process holds the lock.
+ */
+export async function lockFolder(folder: string, options = { sockets: true }): Promise<FolderLock> {
+  const lock = options.sockets ? await lockBySocket(folder) : undefined;
+  return lock ?? lockByFile(folder);
+}
+
+/**
+ * The lock is a socket in the folder that accepts connections. This works between containers that share a volume, even
+ * though they can't see each other's processes and networks.
+ *
+ * Each process first listens on a socket with a unique name, then looks for other sockets that accept connections. So
+ * of two processes, at least one sees the other, and whoever sees another one gives up. A socket that refuses
+ * connections belongs to a dead process and is removed. Names are never reused.
+ */
+async function lockBySocket(folder: string): Promise<FolderLock | undefined> {
+  const own = `${SOCKET_PREFIX}${randomBytes(8).toString('hex')}`;
+  const directory = await openDirectory(folder);
+  const base = directory === undefined ? folder : `/proc/self/fd/${directory.fd}`;
+  const server = createServer((socket) => {
+    socket.on('error', () => {});
+    // Whoever asks may not hang up, and would keep the server from closing.
+    socket.end(`process ${process.pid} on ${hostname()}`, () => socket.destroy());
+  });
+  const release = async (): Promise<void> => {
+    if (server.listening) await new Promise((resolve) => server.close(resolve));
+    await unlink(join(folder, own)).catch(() => {});
+    await directory?.close();
+  };
+  try {
+    if (!(await listen(server, `${base}/${own}`))) {
+      await release();
+      return undefined;
+    }
+    for (const name of await readdir(folder)) {
+      if (!name.startsWith(SOCKET_PREFIX) || name === own) continue;
+      const holder = await ask(`${base}/${name}`);
+      if (holder !== undefined) throw held(folder, holder);
+      await unlink(join(folder, name)).catch(() => {});
+    }
+    // Another process may have removed this socket as dead, just before it began to listen.
+    if (!existsSync(join(folder, own))) throw held(folder, 'another process');
+  } catch (error) {
+    await release();
+    throw error;
+  }
+  return { release };
+}
+
+/** Opens the folder to get a short path for its sockets, however long its own path is. This requires /proc. */
+async function openDirectory(folder: string): Promise<FileHandle | undefined> {
+  return existsSync('/proc/self/fd') ? open(folder, 'r') : undefined;
+}
+
+/** Makes `server` listen at `path`. Returns false if there can't be a socket. */
+function listen(server: Server, path: string): Promise<boolean> {
+  if (process.platform === 'win32' || Buffer.byteLength(path) > MAX_SOCKET_PATH)
+    return Promise.resolve(false);
+  return new Promise((resolve, reject) => {
+    server.on('error', (error: NodeJS.ErrnoException) => {
+      if (NO_SOCKETS.has(error.code ?? '')) resolve(false);
+      else reject(error);
+    });
+    server.listen(path, () => {
+      server.unref();
+      resolve(true);
+    });
+  });
+}
+
+/** The name of the process that listens at `path`, or undefined if there is none. */
+function ask(path: string): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    let holder = '';
+    const socket = connect(path);
+    const answer = (): void => {
+      socket.destroy();
+      resolve(holder || 'another process');
+    };
+    socket.setTimeout(ANSWER_MS, answer);
+    socket.on('data', (bytes) => {
+      holder += bytes.toString('utf8');
+    });
+    socket.on('end', answer);
+    socket.on('error', ({ code = '' }: NodeJS.ErrnoException) => {
+      if (code === 'ECONNREFUSED' || code === 'ENOENT') return resolve(undefined);
+      if (code === 'EACCES')
+        holder = 'a process of another user (if none runs, give its files to this user: chown -R)';
+      answer();
+    });
+  });
+}
+
+/**
+ * For folders that can't hold sockets: a file with the process id of the holder. If that process is dead, it is
+ * replaced.
+ */
+async function lockByFile(folder: string): Promise<FolderLock> {
+  const file = join(folder, LOCK_FILE);
+  const own = JSON.stringify({ pid: process.pid, host: hostname(), self: SELF, id: randomUUID() });
+  for (let attempt = 0; ; attempt++) {
+    try {
+      await writeFile(file, own, { flag: 'wx' });
+      // Another process may have seen the same dead holder, and remove this file instead of that one's.
+      await sleep(systemClock, SETTLE_MS);
+      if ((await readFile(file, 'utf8').catch(() => '')) === own)
+        return { release: () => unlink(file).catch(() => {}) };
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
+    }
+    const text = await readFile(file, 'utf8').catch(() => '');
+    if (attempt > 0 || !isDead(text))
+      throw held(folder, `the process named in ${LOCK_FILE} (${text}; if it is dead, remove that file)`);
+    await unlink(file).catch(() => {});
+  }
+}
+
+function isDead(text: string): boolean {
+  try {
+    const { pid, host, self } = JSON.parse(text) as { pid: number; host: string; self?: string };
+    if (host !== hostname()) return false;
+    if (pid === process.pid) return self !== SELF;
+    process.kill(pid, 0);
+    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'ESRCH';
+  }
+}
+
+function held(folder: string, holder: string): HubError {
+  const advice = 'stop that broker, or use another folder';
+  return new HubError('conflict', `${folder} is in use by ${holder}: ${advice}`, { field: 'data.dir' });
+}

@@ -1,0 +1,171 @@
+import { closeSync, existsSync, fstatSync, openSync, readSync, statSync, unlinkSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { HubError } from '../../std/errors.ts';
+import { silent } from '../../std/logger.ts';
+import { systemClock as clock } from '../../std/system.ts';
+import { DiskStorage, segmentsIn, unusable } from './disk.ts';
+import { SegmentWriter } from './segment-writer.ts';
+import {
+  type Bounds,
+  decodeEnd,
+  decodeHeader,
+  decodeMark,
+  encodeMark,
+  END_FILE,
+  type Entry,
+  HEADER_BYTES,
+  type Identity,
+  KIND,
+  nextCandidate,
+  OVERHEAD,
+  RecordCursor,
+  segmentName,
+  segmentNumber,
+  segmentSalt,
+} from './segment.ts';
+import type { StorageError } from './storage.ts';
+
+/** What a device reads as a whole or not at all. */
+const PAGE_BYTES = 4096;
+const SEGMENT_BYTES = 64 * 1024 * 1024;
+const NOTHING = new Uint8Array(0);
+
+/** The sequence numbers of a shard: what it retains, and what can be read. */
+class Shard {
+  first = 1;
+  next = 1;
+  readonly found = new Set<number>();
+
+  widen({ first, next }: Bounds): void {
+    this.first = Math.max(this.first, first);
+    this.next = Math.max(this.next, next);
+  }
+}
+
+/**
+ * Copies whatever can be read of the damaged log in `folder` to a new log in the folder `to`. An empty record takes the
+ * place of each that is missing. Returns how many records there are of either kind, and whether the end of the log is
+ * missing as well, of which nobody knows how much it held.
+ *
+ * @throws HubError `not_found` if there is no log, `conflict` if a folder is in use or `to` has a log already, `corrupt`
+ * if no file says which log it belongs to, `exhausted` if the disk is full
+ */
+export async function repair(
+  folder: string,
+  to: string,
+): Promise<{ kept: number; lost: number; cutShort: boolean }> {
+  const names = segmentsIn(folder);
+  if (names.length === 0) throw new HubError('not_found', `${folder} has no data of a broker`);
+  if (segmentsIn(to).length > 0)
+    throw new HubError('conflict', `${to} has data of a broker already; name a new folder`);
+  await using open = new AsyncDisposableStack();
+  const source = await DiskStorage.open(folder).catch((error: HubError) => {
+    // No broker can use it then: a disk that fails becomes read-only.
+    if ((error.cause as StorageError | undefined)?.code !== 'EROFS') throw error;
+  });
+  open.defer(() => source?.close());
+  const storage = await DiskStorage.open(to);
+  open.defer(() => storage.close());
+  // A part of the copy could pass for the whole.
+  const undo = open.use(new AsyncDisposableStack());
+  undo.defer(() => segmentsIn(to).forEach((name) => unlinkSync(join(to, name))));
+
+  const identity = identityOf(folder, names);
+  const shards = Array.from({ length: identity.shards }, () => new Shard());
+  const writer = new SegmentWriter({
+    storage,
+    clock,
+    logger: silent,
+    identity,
+    sync: 'none',
+    syncIntervalMs: 0,
+    segmentBytes: () => SEGMENT_BYTES,
+    mark: () => encodeMark(shards),
+    onFailure() {},
+  });
+  const commit = promisify(writer.commit.bind(writer));
+  await promisify(writer.start.bind(writer))(undefined);
+  for (const name of names) {
+    const salt = segmentSalt(identity.generation, segmentNumber(name)!);
+    for (const entry of recordsIn(readable(join(folder, name)), salt, shards)) await commit([entry]);
+  }
+  let kept = 0;
+  let lost = 0;
+  for (const [shard, { first, next, found }] of shards.entries()) {
+    for (let sequence = first; sequence < next; sequence++) {
+      if (found.has(sequence)) {
+        kept++;
+        continue;
+      }
+      await commit([{ kind: KIND.tasks, shard, sequence, bytes: NOTHING }]);
+      lost++;
+    }
+  }
+  await commit([encodeMark(shards)]);
+  await promisify(writer.close.bind(writer))();
+  undo.move();
+  return { kept, lost, cutShort: isCutShort(folder, names.at(-1)!) };
+}
+
+/** Whether the log once reached further than to the end of the file `last`. */
+function isCutShort(folder: string, last: string): boolean {
+  const path = join(folder, END_FILE);
+  const end = existsSync(path) ? decodeEnd(readable(path)) : undefined;
+  if (end === undefined) return false;
+  const name = segmentName(end.segment);
+  return last < name || (last === name && statSync(join(folder, last)).size < end.offset);
+}
+
+/** All segments say the same, so any readable header will do. */
+function identityOf(folder: string, names: readonly string[]): Identity {
+  for (const name of names) {
+    const identity = decodeHeader(readable(join(folder, name), HEADER_BYTES), segmentNumber(name)!, name);
+    if (identity instanceof HubError) throw identity;
+    if (identity !== undefined) return identity;
+  }
+  throw new HubError('corrupt', `no file in ${folder} says which log it belongs to: restore a backup`);
+}
+
+/** The content of a file. What the device can't read is zeros. */
+function readable(path: string, most = Infinity): Buffer {
+  let fd: number;
+  try {
+    fd = openSync(path, 'r');
+  } catch (cause) {
+    throw unusable(dirname(path), cause);
+  }
+  try {
+    const bytes = Buffer.alloc(Math.min(most, fstatSync(fd).size));
+    for (let at = 0; at < bytes.length; at += PAGE_BYTES) {
+      try {
+        readSync(fd, bytes, at, Math.min(PAGE_BYTES, bytes.length - at), at);
+      } catch {
+        // The pages behind it may be readable.
+      }
+    }
+    return bytes;
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** Finds the whole records in a segment, and notes in `shards` what they tell. */
+function* recordsIn(segment: Buffer, salt: number, shards: readonly Shard[]): Generator<Entry> {
+  const cursor = new RecordCursor(salt);
+  let at = nextCandidate(segment, HEADER_BYTES);
+  while (at !== -1) {
+    const whole = cursor.read(segment, at, 0) === 'whole';
+    const end = at + (whole ? cursor.size : 1);
+    const { kind, shard, sequence } = cursor;
+    const bytes = segment.subarray(at + OVERHEAD, end);
+    if (whole && kind === KIND.mark) {
+      for (const [index, bounds] of decodeMark(bytes).entries()) shards[index]!.widen(bounds);
+    } else if (whole) {
+      shards[shard]!.widen({ first: 1, next: sequence + 1 });
+      shards[shard]!.found.add(sequence);
+      yield { kind, shard, sequence, bytes };
+    }
+    at = nextCandidate(segment, end);
+  }
+}

@@ -1,0 +1,178 @@
+import type { Clock } from '../../std/clock.ts';
+import type { HubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import type { Catalog } from './record-index.ts';
+import type { SegmentWriter } from './segment-writer.ts';
+import { type Entry, OVERHEAD, RecordCursor, segmentName, segmentSalt } from './segment.ts';
+import type { Space } from './segment-usage.ts';
+import type { Storage } from './storage.ts';
+
+/** Called with the position of a record once it is durable, or with the reason why it never will be. */
+export type Settle = (failure: HubError | undefined, segment: number, offset: number) => void;
+
+/** The dependencies and settings of a {@link Reclaimer}. */
+export interface ReclaimerOptions {
+  readonly storage: Storage;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly writer: SegmentWriter;
+  readonly catalogs: readonly Catalog[];
+  readonly space: Space;
+  readonly generation: string;
+  /** The size for a new segment, in bytes. */
+  readonly segmentBytes: () => number;
+  /** How many bytes all segments together may take. */
+  readonly limit: () => number;
+  /** Appends a record, which may have an old sequence number. */
+  readonly enqueue: (entry: Entry, settle: Settle) => void;
+  /** Appends a mark with the bounds of what is retained at the time of writing. */
+  readonly mark: (settle: (failure: HubError | undefined) => void) => void;
+  /** The free space on the disk, in bytes. */
+  readonly free: () => number;
+}
+
+/**
+ * How many records are looked at, and how many bytes and records are copied, before the event loop can do something
+ * else.
+ */
+const LOOK = 20_000;
+const BATCH_BYTES = 256 * 1024;
+const BATCH_RECORDS = 256;
+/** A segment is worth copying if at most this fraction of it is retained. */
+const SPARSE = 0.75;
+/** Above this fraction of the limit, space is reclaimed even if little is wasted. */
+const TIGHT = 0.6;
+
+/**
+ * Returns the space of forgotten records to the disk, by removing segments in which nothing is retained. Before that, a
+ * mark must be durable, so that recovery does not miss their records.
+ *
+ * A single old record, such as a task that nobody takes or the last decision of a quiet shard, would keep a whole
+ * segment. So when this wastes too much space, the retained records of the sparsest segment are copied to the end of
+ * the log, with their sequence numbers, and the segment can be removed.
+ */
+export class Reclaimer {
+  readonly #options: ReclaimerOptions;
+  /** Segments with unreadable records. Readers that need those records will get an error. */
+  readonly #unreadable = new Set<number>();
+  #busy = false;
+  #stopped: (() => void) | undefined;
+
+  constructor(options: ReclaimerOptions) {
+    this.#options = options;
+  }
+
+  /** Starts whatever is worth doing. Must be called when records have been forgotten, or a segment is full. */
+  check(): void {
+    if (this.#busy || this.#stopped !== undefined) return;
+    const { space, writer, segmentBytes, limit, free } = this.#options;
+    if (writer.failure !== undefined) return;
+    const current = writer.end.segment;
+    const dead = space.dead(current);
+    if (dead.length > 0) return this.#remove(dead);
+    if (space.used <= 2 * space.retained + 4 * segmentBytes() && space.used <= TIGHT * limit()) return;
+    // Ignores the limit: copying may exceed it, but removing the segment right afterwards frees more than that.
+    const sparsest = space.sparsest(current, this.#unreadable, SPARSE, free());
+    if (sparsest === undefined) return;
+    this.#busy = true;
+    this.#copy(sparsest, 0, 1);
+  }
+
+  /** Prevents new work, and calls `done` when the current work has finished. */
+  stop(done: () => void): void {
+    this.#stopped = done;
+    if (!this.#busy) done();
+  }
+
+  #remove(dead: readonly number[]): void {
+    const { storage, logger, writer, space, mark } = this.#options;
+    this.#busy = true;
+    mark((failure) => {
+      if (failure !== undefined) return this.#rest();
+      writer.sync((failure) => {
+        if (failure !== undefined) return this.#rest();
+        storage.remove(dead.map(segmentName), (error) => {
+          if (error === undefined) {
+            for (const segment of dead) space.remove(segment);
+            this.#rest();
+            this.check();
+          } else {
+            logger.warn({ folder: storage.folder, error: error.message }, 'a log segment can not be removed');
+            this.#rest();
+          }
+        });
+      });
+    });
+  }
+
+  /** Copies the retained records of `segment`, beginning with the record `from` of `shard`. */
+  #copy(segment: number, shard: number, from: number): void {
+    const { catalogs, clock } = this.#options;
+    const catalog = catalogs[shard];
+    if (catalog === undefined || this.#stopped !== undefined || this.#unreadable.has(segment)) {
+      this.#rest();
+      this.check();
+      return;
+    }
+    const found: number[] = [];
+    let bytes = 0;
+    let sequence = Math.max(from, catalog.first);
+    const end = Math.min(catalog.next, sequence + LOOK);
+    for (; sequence < end && bytes < BATCH_BYTES && found.length < BATCH_RECORDS; sequence++) {
+      if (catalog.segment(sequence) !== segment) continue;
+      found.push(sequence);
+      bytes += catalog.length(sequence);
+    }
+    const goOn = (): void => {
+      if (sequence < catalog.next) this.#copy(segment, shard, sequence);
+      else this.#copy(segment, shard + 1, 1);
+    };
+    let left = found.length;
+    if (left === 0) return clock.soon(goOn);
+    let failed = false;
+    for (const sequence of found) {
+      this.#copyOne(segment, shard, catalog, sequence, (ok) => {
+        failed ||= !ok;
+        if (--left > 0) return;
+        if (failed) this.#rest();
+        else goOn();
+      });
+    }
+  }
+
+  #copyOne(
+    segment: number,
+    shard: number,
+    catalog: Catalog,
+    sequence: number,
+    done: (ok: boolean) => void,
+  ): void {
+    const { storage, logger, space, generation, enqueue } = this.#options;
+    const from = catalog.offset(sequence);
+    const size = OVERHEAD + catalog.length(sequence);
+    storage.read(segmentName(segment), from, size, (error, bytes) => {
+      const record = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+      const cursor = new RecordCursor(segmentSalt(generation, segment));
+      if (error !== undefined || cursor.read(record, 0, from) !== 'whole') {
+        const file = `${storage.folder}/${segmentName(segment)}`;
+        logger.error({ file, offset: from, error: error?.message }, 'a log record can not be read any more');
+        this.#unreadable.add(segment);
+        return done(true);
+      }
+      const entry = { kind: cursor.kind, shard, sequence, bytes: record.subarray(OVERHEAD) };
+      enqueue(entry, (failure, to, offset) => {
+        if (failure === undefined && catalog.segment(sequence) === segment) {
+          catalog.put(sequence, to, offset, entry.bytes.length);
+          space.release(segment, size);
+          space.hold(to, size);
+        }
+        done(failure === undefined);
+      });
+    });
+  }
+
+  #rest(): void {
+    this.#busy = false;
+    this.#stopped?.();
+  }
+}

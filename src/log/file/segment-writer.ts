@@ -1,0 +1,332 @@
+import type { Clock, Timer } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import { full } from '../append-errors.ts';
+import {
+  encodeEnd,
+  encodeHeader,
+  encodeOverhead,
+  END_FILE,
+  type Entry,
+  HEADER_BYTES,
+  type Identity,
+  OVERHEAD,
+  type Place,
+  segmentName,
+  segmentSalt,
+} from './segment.ts';
+import type { Done, Storage, StorageError, WritableFile } from './storage.ts';
+
+/**
+ * When records are flushed to the device.
+ *
+ * - `always`: before the ack. They survive a power failure.
+ * - `interval`: periodically. A power failure may lose what was acknowledged since the last flush.
+ * - `none`: when the operating system decides to.
+ */
+export type Sync = 'always' | 'interval' | 'none';
+
+/** Where the previous process left the log. */
+export interface Left extends Place {
+  /** The offset up to which the segment is certainly on the device. */
+  readonly synced: number;
+}
+
+/** How many bytes are rewritten at a time. */
+const REWRITE_BYTES = 1024 * 1024;
+
+/** The dependencies and settings of a {@link SegmentWriter}. */
+export interface SegmentWriterOptions {
+  readonly storage: Storage;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly identity: Identity;
+  readonly sync: Sync;
+  readonly syncIntervalMs: number;
+  /** The size for a new segment, in bytes. */
+  readonly segmentBytes: () => number;
+  /** The mark with which a new segment begins. */
+  readonly mark: () => Entry;
+  /** Called once, when the writer fails. */
+  readonly onFailure: (failure: HubError) => void;
+}
+
+/**
+ * The writing end of the write-ahead log. It appends records to the last segment, one group at a time, and starts a new
+ * segment when that one is full.
+ *
+ * Segments get their full size when they are created, and with `sync: always` they are opened with O_DSYNC. A small
+ * commit then doesn't change the file size, and takes a single system call. On ext4, that has half the latency of a
+ * write and fdatasync to a growing file. The bytes after the last record of a segment can be anything.
+ *
+ * After a failed write, the file is cut back before anything else happens, so half a group never becomes visible. If
+ * the disk was full, the writer then continues. After any other error, nobody knows what the device holds, because a
+ * failed fsync may drop the pages and succeed the next time. The writer has then failed for good, and every later call
+ * returns that error.
+ */
+export class SegmentWriter {
+  #failure: HubError | undefined;
+  #segment = 0;
+  #offset = 0;
+  /** The offset at which the segment is full. */
+  #size = 0;
+  #synced = 0;
+  /** The offset of the first record in this segment, if this process created it. */
+  #first = 0;
+  #salt = 0;
+  #file: WritableFile | undefined;
+  #timer: Timer | undefined;
+  /** Notes of where the log ends, written one after the other. The first one is being written. */
+  readonly #notes: (() => void)[] = [];
+  readonly #options: SegmentWriterOptions;
+  readonly #durable: boolean;
+
+  constructor(options: SegmentWriterOptions) {
+    this.#options = options;
+    this.#durable = options.sync === 'always';
+  }
+
+  get end(): Place {
+    return { segment: this.#segment, offset: this.#offset };
+  }
+
+  /** The reason why the writer has failed. */
+  get failure(): HubError | undefined {
+    return this.#failure;
+  }
+
+  /**
+   * Continues where the previous process left the log, cutting off what follows. Otherwise, creates a first
+   * segment.
+   */
+  start(left: Left | undefined, done: (failure: HubError | undefined) => void): void {
+    if (left === undefined) {
+      this.#create(1, done);
+      return;
+    }
+    const { storage, segmentBytes } = this.#options;
+    const name = segmentName(left.segment);
+    const failed = (error: StorageError): void => done(this.#fail(`${name} can't be opened`, error));
+    storage.open(name, this.#durable, (error, file) => {
+      if (file === undefined) return failed(error ?? new Error('no file'));
+      this.#rewrite(name, file, left.synced, left.offset, (error) => {
+        if (error !== undefined) return failed(error);
+        file.resize(left.offset, (error) => {
+          if (error !== undefined) return failed(error);
+          const size = Math.max(left.offset, segmentBytes());
+          file.resize(size, (error) => {
+            if (error !== undefined) return failed(error);
+            this.#enter(left.segment, left.offset, size, file);
+            done(undefined);
+          });
+        });
+      });
+    });
+  }
+
+  /**
+   * Writes `entries` one after the other, and returns the position of the first one. Must not be called again before
+   * `done`. With `sync: always`, the entries are durable by then.
+   *
+   * Errors: `exhausted` (the disk is full, and nothing was stored), `unavailable` (the writer has failed for good).
+   */
+  commit(entries: readonly Entry[], done: (failure: HubError | undefined, at: Place) => void): void {
+    let size = 0;
+    for (const { bytes } of entries) size += OVERHEAD + bytes.length;
+    if (this.#failure !== undefined) {
+      done(this.#failure, this.end);
+    } else if (this.#offset + size > this.#size && this.#offset > this.#first) {
+      this.#roll((failure) => {
+        if (failure === undefined) this.#write(entries, size, done);
+        else done(failure, this.end);
+      });
+    } else {
+      this.#write(entries, size, done);
+    }
+  }
+
+  /** Makes everything durable that has been committed. */
+  sync(done: (failure: HubError | undefined) => void): void {
+    const { clock } = this.#options;
+    const file = this.#file;
+    const { segment, offset } = this.end;
+    if (this.#failure !== undefined || this.#synced >= offset || file === undefined) {
+      clock.soon(() => done(this.#failure));
+      return;
+    }
+    file.sync((error) => {
+      // Once a flush has failed, a later success means nothing.
+      if (this.#failure !== undefined) return done(this.#failure);
+      if (error !== undefined) return done(this.#fail(`${segmentName(segment)} can't be flushed`, error));
+      if (segment === this.#segment) this.#synced = Math.max(this.#synced, offset);
+      done(undefined);
+    });
+  }
+
+  /** Makes everything durable, closes the file, and notes where the log ends. */
+  close(done: (failure: HubError | undefined) => void): void {
+    this.#timer?.cancel();
+    this.sync((failure) => {
+      const file = this.#file;
+      this.#file = undefined;
+      if (file === undefined) return done(failure);
+      file.close(() => {
+        if (failure !== undefined) done(failure);
+        else this.#note(() => done(undefined));
+      });
+    });
+  }
+
+  /**
+   * Notes that the log reaches to its end, which must be durable, so that a copy without its last files is not taken for
+   * the whole. If that fails, the previous note stays, and is right as well: the log reaches further.
+   */
+  #note(done: () => void): void {
+    const text = encodeEnd(this.end);
+    const note = (): void => {
+      this.#options.storage.create(END_FILE, text, text.length, false, (_error, file) => {
+        const finish = (): void => {
+          done();
+          this.#notes.shift();
+          this.#notes[0]?.();
+        };
+        if (file === undefined) finish();
+        else file.close(finish);
+      });
+    };
+    if (this.#notes.push(note) === 1) note();
+  }
+
+  /**
+   * Writes again what the previous process may not have flushed, because this process is about to rely on it. Another
+   * flush would not be enough: if one has failed before, the system may consider the data written.
+   */
+  #rewrite(name: string, file: WritableFile, from: number, to: number, done: Done): void {
+    if (from >= to) return done(undefined);
+    this.#options.storage.read(name, from, Math.min(to - from, REWRITE_BYTES), (error, bytes) => {
+      if (error !== undefined) return done(error);
+      file.write([bytes], from, (error) => {
+        if (error !== undefined) done(error);
+        else this.#rewrite(name, file, from + bytes.length, to, done);
+      });
+    });
+  }
+
+  #write(
+    entries: readonly Entry[],
+    size: number,
+    done: (failure: HubError | undefined, at: Place) => void,
+  ): void {
+    const file = this.#file as WritableFile;
+    const at = this.end;
+    const chunks: Uint8Array[] = [];
+    const overheads = Buffer.allocUnsafe(entries.length * OVERHEAD);
+    let offset = at.offset;
+    for (const entry of entries) {
+      const from = (chunks.length / 2) * OVERHEAD;
+      const overhead = overheads.subarray(from, from + OVERHEAD);
+      encodeOverhead(overhead, entry, this.#salt, offset, this.#synced);
+      chunks.push(overhead, entry.bytes);
+      offset += OVERHEAD + entry.bytes.length;
+    }
+    file.write(chunks, at.offset, (error) => {
+      if (this.#failure !== undefined) return done(this.#failure, at);
+      if (error !== undefined) return this.#cut(file, error, (failure) => done(failure, at));
+      this.#offset += size;
+      if (this.#durable) this.#synced = this.#offset;
+      else this.#syncLater();
+      done(undefined, at);
+    });
+  }
+
+  /** Removes what a failed write may have left behind. */
+  #cut(file: WritableFile, error: StorageError, done: (failure: HubError) => void): void {
+    const name = segmentName(this.#segment);
+    file.resize(this.#offset, (cutError) => {
+      if (cutError !== undefined)
+        done(this.#fail(`${name} can't be cut back after a failed write`, cutError));
+      else if (isFull(error)) done(this.#full());
+      else done(this.#fail(`${name} can't be written`, error));
+    });
+  }
+
+  /** Starts a new segment. The old one is flushed first, because only the last segment may have a torn tail. */
+  #roll(done: (failure: HubError | undefined) => void): void {
+    this.sync((failure) => {
+      if (failure !== undefined) return done(failure);
+      const old = this.#file;
+      this.#create(this.#segment + 1, (failure) => {
+        if (failure === undefined) old?.close(() => {});
+        done(failure);
+      });
+    });
+  }
+
+  #create(segment: number, done: (failure: HubError | undefined) => void): void {
+    const { storage, identity, mark, segmentBytes } = this.#options;
+    const name = segmentName(segment);
+    const size = segmentBytes();
+    const first = mark();
+    const overhead = Buffer.alloc(OVERHEAD);
+    encodeOverhead(overhead, first, segmentSalt(identity.generation, segment), HEADER_BYTES, HEADER_BYTES);
+    const start = Buffer.concat([encodeHeader(identity, segment), overhead, first.bytes]);
+    storage.create(name, start, size, this.#durable, (error, file) => {
+      if (file !== undefined) {
+        this.#enter(segment, start.length, size, file);
+        this.#first = start.length;
+        // Nobody waits for it.
+        this.#note(() => {});
+        return done(undefined);
+      }
+      // If the new file stayed, it would be taken for the last segment, and the current one for complete.
+      storage.remove([name], (removeError) => {
+        const cause = error ?? new Error('no file');
+        if (isFull(cause) && removeError === undefined) done(this.#full());
+        else done(this.#fail(`${name} can't be made`, removeError ?? cause));
+      });
+    });
+  }
+
+  #enter(segment: number, offset: number, size: number, file: WritableFile): void {
+    this.#segment = segment;
+    this.#offset = offset;
+    this.#size = size;
+    this.#synced = offset;
+    this.#salt = segmentSalt(this.#options.identity.generation, segment);
+    this.#file = file;
+    this.#first = 0;
+  }
+
+  #syncLater(): void {
+    const { sync, clock, syncIntervalMs } = this.#options;
+    if (sync !== 'interval' || this.#timer !== undefined) return;
+    this.#timer = clock.after(syncIntervalMs, () => {
+      this.#timer = undefined;
+      this.sync(() => {});
+    });
+  }
+
+  #full(): HubError {
+    return full(
+      `the disk of ${this.#options.storage.folder} is full; make room on it, or finish tasks so that the log shrinks`,
+      'disk',
+    );
+  }
+
+  #fail(what: string, cause: StorageError): HubError {
+    const { logger, storage, onFailure } = this.#options;
+    if (this.#failure !== undefined) return this.#failure;
+    this.#failure = new HubError(
+      'unavailable',
+      `the log in ${storage.folder} has stopped: ${what} (${cause.message}); check the disk, then restart the broker`,
+      { cause },
+    );
+    logger.error({ folder: storage.folder, error: cause.message }, this.#failure.message);
+    onFailure(this.#failure);
+    return this.#failure;
+  }
+}
+
+function isFull(error: StorageError): boolean {
+  return error.code === 'ENOSPC' || error.code === 'EDQUOT';
+}

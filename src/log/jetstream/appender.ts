@@ -1,0 +1,291 @@
+import type { JetStreamManager, Msg, NatsConnection } from 'nats';
+import { createInbox, headers } from 'nats';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
+import type { Clock } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import type { Stream } from './stream-state.ts';
+import type { Append } from '../log.ts';
+
+/** The result of an append: its sequence number, or the reason why there is none. */
+export type Appended = (error: HubError | undefined, sequence: number) => void;
+
+interface Pending {
+  readonly stream: Stream;
+  readonly append: Append;
+  readonly done: Appended;
+  readonly sentAt: number;
+  /** Milliseconds until the next attempt, if JetStream can't decide yet. */
+  waitMs: number;
+  /** Whether JetStream was asked for an answer. */
+  isAsked: boolean;
+}
+
+/** Options of {@link Appender}. */
+export interface AppenderOptions {
+  readonly nats: NatsConnection;
+  readonly jsm: JetStreamManager;
+  readonly clock: Clock;
+  /** The prefix of the inbox for answers. */
+  readonly inboxes: string;
+  /** Whether a record that comes back is as good as an answer, and comes as soon. */
+  readonly echoes: boolean;
+}
+
+interface Answer {
+  readonly seq?: number;
+  readonly error?: { readonly err_code?: number; readonly description?: string };
+}
+
+/** Milliseconds without an answer after which the fate of an append counts as unknown. */
+const ANSWER_MS = 2000;
+/** Milliseconds until an append that JetStream could not decide is sent again. The wait doubles each time. */
+const UNDECIDED_MS = 1;
+/** The upper limit of that wait. It keeps a leader that can't store the append from being flooded with copies. */
+const UNDECIDED_MAX_MS = 128;
+/** A record that has not come back after these milliseconds, or at most twice as many, is sent again with a question. */
+const ECHO_MS = 25;
+/** For how many milliseconds all appends to its stream ask then. A slow NATS must not get everything twice. */
+const ASKING_MS = 5000;
+/** Larger records always ask: beside them an answer costs little, and sending them again costs much. */
+const ECHO_BYTES = 64 * 1024;
+const ID = 'Nats-Msg-Id';
+
+/**
+ * Sends appends to streams, and receives all answers through a single subscription.
+ *
+ * Every append carries its id, so retries within 30 s are stored only once. An owner's append also carries the sequence
+ * number of the last owner record that it knows, which JetStream compares. If JetStream refuses the append, the last
+ * owner record shows whether an earlier attempt of the same append was stored after all.
+ *
+ * If this process reads the stream, the record itself comes back once it is stored. That echo says all that an answer
+ * would, so none is asked for, which saves a third of the messages. Only refusals go unheard then, so an append without
+ * an echo is soon sent again, and asks.
+ */
+export class Appender {
+  connected = true;
+  private readonly nats: NatsConnection;
+  private readonly jsm: JetStreamManager;
+  private readonly clock: Clock;
+  private readonly echoes: boolean;
+  private readonly inbox: string;
+  private readonly pending = new ChurnMap<number, Pending>();
+  /** The token of the last append that began without a question, by its subject in NATS. */
+  private readonly unasked = new Map<string, number>();
+  /** Until when the appends to a stream ask, in elapsed milliseconds. */
+  private readonly asking = new Map<Stream, number>();
+  private sent = 0;
+  private isWatching = false;
+  private whenIdle: (() => void)[] = [];
+
+  constructor({ nats, jsm, clock, inboxes, echoes }: AppenderOptions) {
+    this.inbox = createInbox(inboxes);
+    this.nats = nats;
+    this.jsm = jsm;
+    this.clock = clock;
+    this.echoes = echoes;
+    nats.subscribe(`${this.inbox}.*`, {
+      callback: (error, message) => {
+        if (error === null) this.answer(message);
+      },
+    });
+  }
+
+  /** Calls `done` once, later, after a few seconds at most. */
+  append(stream: Stream, append: Append, done: Appended): void {
+    if (!this.connected) {
+      this.clock.soon(() => done(undecided('NATS is not connected'), 0));
+      return;
+    }
+    const subject = stream.subjects[append.subject];
+    const isAsked = this.pending.has(this.unasked.get(subject) ?? 0) || !this.expectsEcho(stream, append);
+    const token = ++this.sent;
+    const pending = { stream, append, done, sentAt: this.clock.now(), waitMs: UNDECIDED_MS, isAsked };
+    this.pending.set(token, pending);
+    this.send(token, pending);
+    if (isAsked) return;
+    this.unasked.set(subject, token);
+    this.watchEchoes();
+  }
+
+  /** Call this with each record that a reader was given. If it is the echo of an append, that is answered. */
+  echoed(sequence: number, message: Msg): void {
+    const token = this.unasked.get(message.subject) ?? 0;
+    const pending = this.pending.get(token);
+    if (pending && message.headers?.get(ID) === pending.append.id) this.settle(token, undefined, sequence);
+  }
+
+  /** Call this when a reader of the stream has stopped, so that no append waits for an echo that never comes. */
+  unread({ subjects }: Stream): void {
+    for (const subject of Object.values(subjects)) this.ask(this.unasked.get(subject) ?? 0);
+  }
+
+  /** Gives up on appends that have been waiting for an answer for too long. */
+  check(now: number): void {
+    for (const [token, pending] of this.pending) {
+      if (!isOverdue(pending, now)) return;
+      this.settle(token, undecided(`NATS has not answered for ${ANSWER_MS} ms`), 0);
+    }
+  }
+
+  /** Notes that the connection is lost, and with it all outstanding answers. */
+  lost(): void {
+    this.connected = false;
+    for (const token of [...this.pending.keys()]) {
+      this.settle(token, undecided('the connection to NATS was lost'), 0);
+    }
+  }
+
+  /** Notes that NATS refused a message to that subject. */
+  denied(subject: string): void {
+    for (const [token, { stream, append }] of [...this.pending]) {
+      if (stream.subjects[append.subject] === subject) this.settle(token, forbidden(subject), 0);
+    }
+  }
+
+  /** Resolves when every append has been answered. */
+  idle(): Promise<void> {
+    if (this.pending.size === 0) return Promise.resolve();
+    return new Promise((resolve) => this.whenIdle.push(resolve));
+  }
+
+  /**
+   * Checks whether the broker may append to the stream, by sending appends that no stream accepts.
+   *
+   * @throws HubError `permission` if it may not.
+   */
+  async probe({ subjects }: Stream): Promise<void> {
+    const head = headers();
+    head.set('Nats-Expected-Stream', 'none');
+    for (const subject of Object.values(subjects)) {
+      try {
+        await this.nats.request(subject, undefined, { headers: head, timeout: ANSWER_MS });
+      } catch (error) {
+        const fault = natsFault(error, `appending to ${subject}`);
+        // Other errors may be temporary, such as a stream without a leader.
+        if (fault.code === 'permission') throw fault;
+      }
+    }
+  }
+
+  private expectsEcho(stream: Stream, { bytes }: Append): boolean {
+    if (!this.echoes || !stream.isFollowed || bytes.length > ECHO_BYTES) return false;
+    return this.clock.elapsed() >= (this.asking.get(stream) ?? -Infinity);
+  }
+
+  /** Asks for those of the present appends that have no echo after {@link ECHO_MS}. Later ones have the next turn. */
+  private watchEchoes(): void {
+    if (this.isWatching) return;
+    this.isWatching = true;
+    const { sent } = this;
+    this.clock.after(ECHO_MS, () => {
+      this.isWatching = false;
+      for (const [token, { isAsked }] of this.pending) {
+        if (token <= sent) this.ask(token);
+        else if (!isAsked) return this.watchEchoes();
+      }
+    });
+  }
+
+  /** Sends an append again, with a question, if it still waits for its echo alone. */
+  private ask(token: number): void {
+    const pending = this.pending.get(token);
+    // After a long pause of this process, the stream may have forgotten the id. The append is about to be given up.
+    if (pending?.isAsked !== false || isOverdue(pending, this.clock.now())) return;
+    pending.isAsked = true;
+    this.asking.set(pending.stream, this.clock.elapsed() + ASKING_MS);
+    this.send(token, pending);
+  }
+
+  private send(token: number, { stream, append, isAsked }: Pending): void {
+    const head = headers();
+    head.set(ID, append.id);
+    if (append.expectedOwner !== undefined) {
+      head.set('Nats-Expected-Last-Subject-Sequence', String(append.expectedOwner));
+    }
+    const reply = isAsked ? `${this.inbox}.${token}` : '';
+    try {
+      this.nats.publish(stream.subjects[append.subject], append.bytes, { reply, headers: head });
+    } catch (error) {
+      this.clock.soon(() => this.settle(token, natsFault(error, 'appending'), 0));
+    }
+  }
+
+  private answer(message: Msg): void {
+    const token = Number(message.subject.slice(this.inbox.length + 1));
+    const pending = this.pending.get(token);
+    // The append was given up, so its answer no longer matters. A retry gets its own.
+    if (pending === undefined) return;
+    if (message.data.length === 0) return this.settle(token, undecided('the stream has no leader'), 0);
+    const { seq = 0, error } = message.json<Answer>();
+    if (error === undefined) {
+      // NATS 2.10 reports success with sequence 0 for a repeated id whose first copy is not committed, and may never be.
+      return seq > 0 ? this.settle(token, undefined, seq) : this.resend(token, pending);
+    }
+    switch (error.err_code) {
+      case API.wrongLastSequence:
+        return void this.confirm(token, pending);
+      case API.conditionalInFlight:
+      case API.sameIdInFlight:
+        return this.resend(token, pending);
+      default:
+        this.settle(token, natsFault({ api_error: error }, 'appending'), 0);
+    }
+  }
+
+  /** Sends an undecided append again after a back-off, unless it is settled by then. */
+  private resend(token: number, pending: Pending): void {
+    this.clock.after(pending.waitMs, () => {
+      if (this.pending.has(token)) this.send(token, pending);
+    });
+    pending.waitMs = Math.min(2 * pending.waitMs, UNDECIDED_MAX_MS);
+  }
+
+  /**
+   * The stream refused the append after comparing. It may still be stored, if the answer to an earlier attempt was
+   * lost.
+   */
+  private async confirm(token: number, { stream, append }: Pending): Promise<void> {
+    try {
+      const last = await this.jsm.streams.getMessage(stream.name, { last_by_subj: stream.subjects.owner });
+      if (last.header.get(ID) === append.id) return this.settle(token, undefined, last.seq);
+    } catch (error) {
+      if (apiCode(error) !== API.noMessage) {
+        // Without the comparison, the fate of the append is unknown, whatever went wrong here.
+        return this.settle(token, undecided(natsFault(error, 'reading').message), 0);
+      }
+    }
+    const expected = append.expectedOwner ?? 0;
+    this.settle(
+      token,
+      new HubError(
+        'aborted',
+        `the last owner record of ${stream.name} is not ${expected}: another owner has written; let go of the shard`,
+      ),
+      0,
+    );
+  }
+
+  private settle(token: number, error: HubError | undefined, sequence: number): void {
+    const pending = this.pending.get(token);
+    if (pending === undefined) return;
+    this.pending.delete(token);
+    pending.done(error, sequence);
+    if (this.pending.size === 0) for (const resolve of this.whenIdle.splice(0)) resolve();
+  }
+}
+
+function isOverdue({ sentAt }: Pending, now: number): boolean {
+  return Math.abs(now - sentAt) >= ANSWER_MS;
+}
+
+function undecided(why: string): HubError {
+  return new HubError('unavailable', `${why}; the append is undecided: retry it`, { retryAfterMs: 100 });
+}
+
+function forbidden(subject: string): HubError {
+  return new HubError(
+    'permission',
+    `NATS forbids appending to ${subject}; give the user of the broker that permission`,
+  );
+}

@@ -1,0 +1,539 @@
+import type { NatsConnection, StreamInfo } from 'nats';
+import type { Clock, Timer } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
+import type { Pool } from '../../core/placement/pools.ts';
+import { HubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import { Allowance } from '../byte-semaphore.ts';
+import { closed, MAX_RECORD_BYTES, refusal } from '../append-errors.ts';
+import { type Appended, Appender } from './appender.ts';
+import type { NatsAccess, NatsRole } from '../../nats/connection.ts';
+import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
+import { API, apiCode, natsFault, openingFault } from '../../nats/errors.ts';
+import { ServerVersions } from '../../nats/versions.ts';
+import type { Given, Link } from './reader.ts';
+import { isStored, StreamReader, WINDOW_BYTES } from './reader.ts';
+import { AccountStore } from './account.ts';
+import { OVERHEAD_BYTES, Stream } from './stream-state.ts';
+import type { StreamsPlan } from './provision.ts';
+import { generationOf, giveBack, lend, madeAs, openStreams } from './provision.ts';
+import type { Append, Durability, Extent, Fill, Log, LogReader, Reading, Replication } from '../log.ts';
+
+/** How to open a {@link JetStreamLog}. */
+export interface JetStreamLogOptions extends StreamsPlan, NatsAccess {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** The name under which NATS shows the connections of this broker. */
+  readonly name: string;
+  /**
+   * Whether the servers flush before they acknowledge (`sync_interval: always`). It has to be configured here because
+   * they don't tell their clients.
+   */
+  readonly sync: 'interval' | 'always';
+}
+
+/**
+ * How often opening the log is tried while NATS is reachable, but does not answer. Each attempt takes a few seconds.
+ */
+const ATTEMPTS = 4;
+/** NATS counts headers as part of the payload. Ours are much smaller than this. */
+const HEADER_BYTES = 1024;
+/** Milliseconds between checks for unanswered appends and silent readers. */
+const LOOK_MS = 250;
+/** Milliseconds between requests for the state of a stream. Each request is for the next stream. */
+const REFRESH_MS = 1000;
+const PURGE_RETRY_MS = 1000;
+/** For each purge, however small, NATS reads a file of the stream and may rewrite it. That takes 5 ms and more. */
+const PURGE_EVERY_MS = 10_000;
+/** How much is removed from a stream at a time, and how long it then has for appends. */
+const PURGE_BYTES = 16 * 2 ** 20;
+const PURGE_PAUSE_MS = 20;
+/**
+ * Limits the replays in progress: a large one and a few small ones. By default, a server closes a connection when 64
+ * MiB are waiting for it (`max_pending`).
+ */
+const REPLAYS_BYTES = 1.5 * WINDOW_BYTES;
+/** Milliseconds after which servers have certainly flushed a record, if their `sync_interval` is 1s, as recommended. */
+const FLUSHED_MS = 2000;
+
+/** A pending truncation. */
+interface Cut {
+  readonly from: number;
+  readonly before: number;
+  /** How many records are removed at a time. */
+  readonly step: number;
+  /**
+   * The last record that was known when the truncation was decided. Copies of everything that will be removed are in
+   * this record or before it.
+   */
+  readonly reliesOn: Given | undefined;
+  /** How often a server had failed when that record was given. */
+  readonly losses: number;
+}
+
+/**
+ * A log in NATS JetStream. Each shard has a stream, with one subject for tasks and one for its owner.
+ *
+ * An append of an owner record is answered only when this process has read the record. So whoever takes over a shard
+ * knows by then everything that was decided before. Callers must keep at most one append in flight per shard and
+ * subject, because retries could change the order of several.
+ */
+export class JetStreamLog implements Log {
+  readonly generation: string;
+  readonly durability: Durability;
+  readonly copies: number;
+  readonly sendsAtOnce = true;
+  readonly truncateEveryMs: number | undefined;
+  readonly bound = 'nats.maxBytesPerShard';
+  private readonly options: JetStreamLogOptions;
+  private readonly clock: Clock;
+  private readonly logger: Logger;
+  private readonly writing: Link;
+  private readonly following: Link;
+  private readonly replaying: Link;
+  private readonly replays = new Allowance(REPLAYS_BYTES);
+  private readonly streams: Stream[];
+  private readonly appender: Appender;
+  private readonly account: AccountStore;
+  private readonly maxBytes: number;
+  /** Timers of truncations that wait until the records they rely on have been flushed. */
+  private readonly flushing = new Set<Timer>();
+  /** The pending truncation of each shard. */
+  private readonly cuts = new Map<number, Cut>();
+  /** How often a server has failed, and may have lost what it had not flushed. */
+  private losses = 0;
+  private cutting: Promise<void> | undefined;
+  private explaining: Promise<void> | undefined;
+  /** Why NATS is not reached, as far as it was logged. Each server may have a reason of its own. */
+  private readonly complaints = new Set<string>();
+  private turn = 0;
+  private refreshedAt = 0;
+  private timer: Timer | undefined;
+  private closing: Promise<void> | undefined;
+
+  /**
+   * Connects to NATS, finds or creates the streams, and checks what can be checked.
+   *
+   * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few or too old
+   * servers, or streams of another kind), `exhausted` (no room for the streams). The message says what to do.
+   */
+  static async open(options: JetStreamLogOptions): Promise<JetStreamLog> {
+    const links: Link[] = [];
+    try {
+      const writing = await link(options, options.name, 'writing');
+      links.push(writing);
+      checkServer(writing.nats);
+      const versions = new ServerVersions(options, writing.nats);
+      await versions.warnIfOutdated(options.replicas);
+      const streams = await patiently(() => openStreams(writing.jsm, options, versions.checkReplication));
+      const following = await link(options, `${options.name} (reading)`, 'reading');
+      links.push(following);
+      const replaying = await link(options, `${options.name} (replaying)`, 'replaying');
+      links.push(replaying);
+      const log = new JetStreamLog(options, { writing, following, replaying }, streams);
+      await patiently(() => log.findOwners());
+      await log.prepare();
+      return log;
+    } catch (error) {
+      const fault = openingFault(error, 'opening the log', links[0]?.nats.info);
+      await Promise.all(links.map(({ nats }) => nats.close()));
+      throw fault;
+    }
+  }
+
+  private constructor(
+    options: JetStreamLogOptions,
+    { writing, following, replaying }: Readonly<Record<'writing' | 'following' | 'replaying', Link>>,
+    streams: readonly StreamInfo[],
+  ) {
+    this.options = options;
+    this.generation = generationOf(streams[0]) ?? options.generation;
+    this.durability = durabilityOf(options);
+    this.copies = options.replicas;
+    this.truncateEveryMs = options.storage === 'file' ? PURGE_EVERY_MS : undefined;
+    this.clock = options.clock;
+    this.logger = options.logger;
+    this.writing = writing;
+    this.following = following;
+    this.replaying = replaying;
+    this.maxBytes = options.maxBytesPerShard > 0 ? options.maxBytesPerShard : Infinity;
+    this.account = new AccountStore(writing.jsm, options.storage, options.replicas);
+    this.streams = streams.map((info, shard) => new Stream(options.prefix, shard, info));
+    this.appender = new Appender({
+      ...writing,
+      clock: options.clock,
+      inboxes: inboxOf(options.prefix),
+      // Only an answer promises a flush. With replicas, a follower may serve the reader, and hears later than the leader.
+      echoes: options.sync !== 'always' && options.replicas === 1,
+    });
+  }
+
+  get shards(): number {
+    return this.streams.length;
+  }
+
+  grow(pool: Pool, done: (error: HubError | undefined) => void): void {
+    void this.open(pool).then(
+      () => done(undefined),
+      (error: unknown) => done(natsFault(error, `opening the logs of the pool ${pool.name}`)),
+    );
+  }
+
+  private async open(pool: Pool): Promise<void> {
+    const { writing, options, generation } = this;
+    // No check of versions: it was made before the pool was registered, and every broker needs the streams from then on.
+    const infos = await openStreams(writing.jsm, { ...options, generation, pool, shards: pool.shards });
+    const streams = infos.map((info, index) => new Stream(options.prefix, pool.first + index, info));
+    await Promise.all(streams.map((stream) => this.findOwner(stream)));
+    if (this.shards !== pool.first) throw new RangeError(`the pool ${pool.name} is not the next one`);
+    this.streams.push(...streams);
+  }
+
+  append(shard: number, append: Append, done: Parameters<Log['append']>[2]): void {
+    const stream = this.stream(shard);
+    // The stream compares what the owner expects, not this process.
+    const refused = this.closing
+      ? closed()
+      : refusal(append, append.expectedOwner ?? 0, MAX_RECORD_BYTES - HEADER_BYTES);
+    if (refused !== undefined) {
+      this.clock.soon(() => done(refused, 0));
+      return;
+    }
+    const stored = (error: HubError | undefined, sequence: number): void => {
+      if (error) done(error, sequence);
+      else {
+        this.account.add(append.bytes.length + OVERHEAD_BYTES);
+        stream.appended(sequence, append.subject, append.bytes.length, done);
+      }
+    };
+    this.appender.append(stream, append, (error, sequence) => {
+      if (error?.code === 'exhausted' && append.settles === true && this.maxBytes < Infinity)
+        void this.lend(stream, append, error, stored);
+      else stored(error, sequence);
+    });
+  }
+
+  /** Extends a full stream so that it can shrink. This works because its limit is only a configured one. */
+  private async lend(stream: Stream, append: Append, full: HubError, done: Appended): Promise<void> {
+    try {
+      await lend(this.writing.jsm, stream.name, 2 * (append.bytes.length + HEADER_BYTES), this.maxBytes);
+    } catch (error) {
+      const { message } = natsFault(error, 'lending it room');
+      this.logger.warn(
+        { stream: stream.name, error: message },
+        'a full stream has no room to settle what it holds',
+      );
+      return done(full, 0);
+    }
+    this.appender.append(stream, append, done);
+  }
+
+  read(shard: number, from: number, reader: LogReader): Reading {
+    const stream = this.stream(shard);
+    const { following, replaying, replays } = this;
+    const reading = new StreamReader({
+      following,
+      replaying,
+      replays,
+      account: this.account,
+      clock: this.clock,
+      stream: stream.name,
+      ownerSubject: stream.subjects.owner,
+      inboxes: inboxOf(this.options.prefix),
+      from,
+      reader,
+      first: () => stream.catalog.first,
+      given: stream.given,
+      coming: (sequence, subject, length) => {
+        stream.note(sequence, subject, length);
+        stream.lossesBefore = this.losses;
+      },
+      came: (sequence, message) => this.appender.echoed(sequence, message),
+      moved: () => stream.release(),
+      stopped: (ended) => {
+        stream.readers.delete(ended);
+        this.appender.unread(stream);
+      },
+    });
+    stream.readers.add(reading);
+    return reading;
+  }
+
+  truncate(shard: number, before: number): void {
+    const { catalog, given, lossesBefore: losses } = this.stream(shard);
+    const cut = Math.min(before, catalog.owner > 0 ? catalog.owner : Infinity, catalog.next);
+    const { first, next, bytes } = catalog;
+    if (cut <= first) return;
+    const step = Math.ceil((PURGE_BYTES * (next - first)) / Math.max(1, bytes));
+    catalog.drop(cut);
+    // Copies of what is removed must be safe from a power failure first. If this process ends before that, the next
+    // owner of the shard truncates it.
+    const flushes = this.durability === 'stored' || this.durability === 'replicated';
+    const reliesOn = given.last;
+    const timer = this.clock.after(flushes ? FLUSHED_MS : 0, () => {
+      this.flushing.delete(timer);
+      this.cuts.set(shard, { from: first, before: cut, step, reliesOn, losses });
+      this.cutting ??= this.purge().finally(() => (this.cutting = undefined));
+    });
+    this.flushing.add(timer);
+  }
+
+  extent(shard: number): Extent {
+    const { first, next, bytes } = this.stream(shard).catalog;
+    return { first, last: next - 1, bytes };
+  }
+
+  last(shard: number, done: (error: HubError | undefined, sequence: number) => void): void {
+    const { name } = this.stream(shard);
+    this.writing.jsm.streams.info(name).then(
+      ({ state }) => done(undefined, state.last_seq),
+      (error: unknown) => done(natsFault(error, `asking where the stream ${name} ends`), 0),
+    );
+  }
+
+  lag(shard: number): number {
+    return this.stream(shard).lag;
+  }
+
+  replication(shard: number): Replication {
+    return this.stream(shard).replication;
+  }
+
+  /**
+   * Estimates how much all streams together can still take before the fullest one, or their account, is full. It
+   * assumes that they continue to fill as before. The limits of the servers are not known here.
+   */
+  room(): number {
+    const { fill } = this.account;
+    const room = fill ? Math.max(0, fill.limit - fill.taken) : Infinity;
+    return Math.min(room, this.roomOfStreams());
+  }
+
+  private roomOfStreams(): number {
+    if (this.maxBytes === Infinity) return Infinity;
+    let sum = 0;
+    let most = 0;
+    for (const { taken } of this.streams) {
+      sum += taken;
+      most = Math.max(most, taken);
+    }
+    const left = Math.max(0, this.maxBytes - most - OVERHEAD_BYTES);
+    return most === 0 ? left : left * (sum / most);
+  }
+
+  /** The figures of the stream or of its account, whichever is fuller. */
+  fill(shard: number): Fill {
+    const { taken } = this.stream(shard);
+    const { fill } = this.account;
+    return fill && fill.taken / fill.limit >= taken / this.maxBytes ? fill : { taken, limit: this.maxBytes };
+  }
+
+  /** Whether only the account limits the streams. */
+  get shared(): boolean {
+    return this.maxBytes === Infinity;
+  }
+
+  close(): Promise<void> {
+    return (this.closing ??= this.finish());
+  }
+
+  private async finish(): Promise<void> {
+    await this.appender.idle();
+    for (const timer of this.flushing) timer.cancel();
+    await this.cutting;
+    this.timer?.cancel();
+    const readers = this.readers();
+    for (const reader of readers) reader.stop();
+    if (this.appender.connected) await Promise.all(readers.map((reader) => reader.removed()));
+    const links = [this.writing, this.following, this.replaying];
+    await Promise.all(links.map(({ nats }) => nats.close()));
+  }
+
+  private async findOwners(): Promise<void> {
+    await Promise.all(this.streams.map((stream) => this.findOwner(stream)));
+  }
+
+  private async prepare(): Promise<void> {
+    await this.appender.probe(this.stream(0));
+    await this.account.refresh(this.clock.now());
+    void watchConnection(this.writing.nats, {
+      lost: () => {
+        this.logger.warn({}, 'the connection to NATS is lost; appends wait for it');
+        this.losses++;
+        this.appender.lost();
+      },
+      back: () => {
+        this.logger.info({}, 'connected to NATS again');
+        this.appender.connected = true;
+        this.complaints.clear();
+      },
+      denied: (subject) => this.appender.denied(subject),
+    });
+    for (const link of [this.following, this.replaying]) {
+      void watchConnection(link.nats, {
+        lost: () => {},
+        back: () => {
+          for (const reader of this.readers())
+            if (reader.caughtUp === (link === this.following)) reader.renew();
+        },
+        denied: () => {},
+      });
+    }
+    this.look();
+  }
+
+  private async findOwner({ name, subjects, catalog }: Stream): Promise<void> {
+    try {
+      catalog.owner = (await this.writing.jsm.streams.getMessage(name, { last_by_subj: subjects.owner })).seq;
+    } catch (error) {
+      if (apiCode(error) !== API.noMessage) throw natsFault(error, `reading the stream ${name}`);
+    }
+  }
+
+  /** Truncates one stream after the other, so that they never all pause at once. */
+  private async purge(): Promise<void> {
+    for (;;) {
+      const [next] = this.cuts;
+      if (next === undefined) return;
+      const [shard, cut] = next;
+      const stream = this.stream(shard);
+      try {
+        if (!(await this.isVoid(stream, cut))) await this.remove(stream.name, cut);
+        if (this.cuts.get(shard) === cut) this.cuts.delete(shard);
+        // The stream is truncated, whether or not NATS says how large it is now.
+        await this.refresh(stream).catch(() => {});
+      } catch (error) {
+        const { message } = natsFault(error, 'truncating');
+        this.logger.warn({ shard, error: message }, 'the log was not truncated yet');
+        if (this.closing) return;
+        this.losses++;
+        // Try the other shards first: their servers may be fine.
+        const latest = this.cuts.get(shard)!;
+        this.cuts.delete(shard);
+        this.cuts.set(shard, latest);
+        await sleep(this.clock, PURGE_RETRY_MS);
+      }
+    }
+  }
+
+  /** Removes a little at a time, because the stream takes no appends meanwhile: 100 MB would take 30 ms and more. */
+  private async remove(name: string, { from, before, step }: Cut): Promise<void> {
+    const { streams } = this.writing.jsm;
+    for (let next = from + step; next < before; next += step) {
+      await streams.purge(name, { seq: next });
+      if (!this.closing) await sleep(this.clock, PURGE_PAUSE_MS);
+    }
+    await streams.purge(name, { seq: before });
+  }
+
+  /**
+   * Whether the truncation must not happen. After a power failure, the copies that it relies on may be lost, and then
+   * the originals must stay.
+   */
+  private async isVoid({ name }: Stream, { reliesOn, losses }: Cut): Promise<boolean> {
+    if (losses === this.losses || reliesOn === undefined) return false;
+    return !(await isStored(this.writing.jsm, name, reliesOn));
+  }
+
+  private async refresh(stream: Stream): Promise<void> {
+    const { jsm } = this.writing;
+    const info = await stream.refresh((name) => jsm.streams.info(name), this.copies);
+    if (this.maxBytes < Infinity) await giveBack(jsm, info, this.maxBytes);
+  }
+
+  /** Refreshes the next stream, and the one after it if there is news: NATS rarely fails for a single stream. */
+  private async inspect(): Promise<void> {
+    this.turn = (this.turn + 1) % this.shards;
+    const stream = this.stream(this.turn);
+    const { available } = stream.replication;
+    // This only improves an estimate, and the next request follows soon.
+    await this.refresh(stream).catch(() => {});
+    if (stream.replication.available !== available && !this.closing) await this.inspect();
+  }
+
+  private look(): void {
+    this.timer = this.clock.after(LOOK_MS, () => {
+      const now = this.clock.now();
+      this.appender.check(now);
+      for (const reader of this.readers()) reader.check(now);
+      if (Math.abs(now - this.refreshedAt) >= REFRESH_MS) {
+        this.refreshedAt = now;
+        if (this.appender.connected) {
+          void this.inspect();
+          void this.account.refresh(now);
+        } else this.explaining ??= this.explain().finally(() => (this.explaining = undefined));
+      }
+      this.look();
+    });
+  }
+
+  /** Logs why the connection does not come back. The package for NATS says so only of new connections. */
+  private async explain(): Promise<void> {
+    try {
+      const nats = await connectNats({ ...this.options, figures: undefined }, this.options.name, 'writing');
+      await nats.close();
+    } catch (error) {
+      const { message } = natsFault(error, 'connecting to NATS');
+      if (this.complaints.has(message) || this.appender.connected) return;
+      this.complaints.add(message);
+      this.logger.error({ error: message }, 'NATS is not reached; it is tried again');
+    }
+  }
+
+  private readers(): StreamReader[] {
+    return this.streams.flatMap(({ readers }) => [...readers]);
+  }
+
+  private stream(shard: number): Stream {
+    const stream = this.streams[shard];
+    if (stream === undefined) throw new RangeError(`shard ${shard} of ${this.shards}`);
+    return stream;
+  }
+}
+
+/** Retries while the servers don't answer. Streams that were just created have no leader yet. */
+async function patiently<T>(run: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await run();
+    } catch (error) {
+      const fault = natsFault(error, 'opening the log');
+      if (fault.code !== 'unavailable' || attempt === ATTEMPTS) throw fault;
+    }
+  }
+}
+
+/**
+ * How the log with that prefix was made, or undefined if there is none.
+ *
+ * @throws HubError as {@link JetStreamLog.open} does.
+ */
+export async function jetStreamLogAt(access: NatsAccess): ReturnType<typeof madeAs> {
+  const { nats, jsm } = await link(access, 'agenthub', 'writing');
+  try {
+    return await madeAs(jsm, access.prefix);
+  } finally {
+    await nats.close();
+  }
+}
+
+async function link(access: NatsAccess, name: string, role: NatsRole): Promise<Link> {
+  const nats = await connectNats(access, name, role);
+  return { nats, jsm: await nats.jetstreamManager({ checkAPI: false }) };
+}
+
+function durabilityOf({ storage, replicas, sync }: JetStreamLogOptions): Durability {
+  if (storage === 'memory') return 'memory';
+  if (sync === 'always') return 'synced';
+  return replicas >= 3 ? 'replicated' : 'stored';
+}
+
+function checkServer({ info }: NatsConnection): void {
+  if (info === undefined || info.max_payload >= MAX_RECORD_BYTES) return;
+  throw new HubError(
+    'precondition',
+    `this NATS takes messages of at most ${info.max_payload} bytes, and the broker writes up to ` +
+      `${MAX_RECORD_BYTES}; set max_payload: 8MB in the configuration of the servers, and allow the account no less`,
+    { field: 'nats.servers' },
+  );
+}

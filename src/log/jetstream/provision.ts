@@ -1,0 +1,330 @@
+import type { JetStreamManager, StreamConfig, StreamInfo } from 'nats';
+import { nanos } from 'nats';
+import type { Pool } from '../../core/placement/pools.ts';
+import type { Clock } from '../../std/clock.ts';
+import { sleep } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import type { ReplicationCheck } from '../../nats/versions.ts';
+
+/** What the streams of a log should look like. */
+export interface StreamsPlan {
+  /** The prefix of all stream and subject names, which lets several logs share a NATS server. */
+  readonly prefix: string;
+  readonly shards: number;
+  /** The pool that the shards belong to, unless they are the original ones. */
+  readonly pool?: Pool;
+  readonly replicas: number;
+  readonly storage: 'file' | 'memory';
+  /** The maximum size of a stream in bytes; 0 leaves it to the limits of the account and the servers. */
+  readonly maxBytesPerShard: number;
+  /** The name for a new log. An existing one keeps its own. */
+  readonly generation: string;
+  readonly clock: Clock;
+}
+
+/** Appends with the same id are stored only once within this time, in milliseconds. */
+const DUPLICATE_WINDOW_MS = 30_000;
+/**
+ * A limit for the records of a subject that is never reached. With any such limit, and without one in bytes, NATS keeps
+ * a stream in files of 4 MB instead of 8. A truncation rewrites up to half of one, and appends have to wait for that.
+ */
+const UNREACHED = Number.MAX_SAFE_INTEGER;
+/** The fraction of its limit by which a full stream is extended at a time. */
+const LENT_SHARE = 0.25;
+/** How many streams are looked up or created at a time. */
+const AT_ONCE = 16;
+/** Milliseconds between lookups of a stream that another broker is creating, and the maximum number of lookups. */
+const LOOK_AGAIN_MS = 100;
+const LOOKS = 100;
+
+/** Metadata of every stream that must match, because the meaning of its records depends on it. */
+const FORMAT = { 'agenthub.format': '1', 'agenthub.hash': 'fnv1a-32' } as const;
+const SHARDS = 'agenthub.shards';
+const GENERATION = 'agenthub.generation';
+const POOL = 'agenthub.pool';
+/** Metadata of a stream that has been extended: its original limit. */
+const LIMIT = 'agenthub.limit';
+
+export function streamName(prefix: string, shard: number): string {
+  return `${prefix}-${shard}`;
+}
+
+/** The subject to which any broker appends tasks. */
+export function tasksSubject(prefix: string, shard: number): string {
+  return `${prefix}.q.${shard}`;
+}
+
+/** The subject to which the owner of the shard appends decisions. */
+export function ownerSubject(prefix: string, shard: number): string {
+  return `${prefix}.o.${shard}`;
+}
+
+/**
+ * Finds or creates one stream per shard. Existing streams are upgraded if the plan asks for stronger settings, but
+ * never downgraded. The first stream is created last, so if it exists, all others must exist, too.
+ *
+ * @param checkReplication is asked before anything is changed, if streams are missing or have too few replicas
+ * @throws HubError `precondition` if the streams were created with other shards or by another version, are stronger
+ * than planned, or are incomplete; the message says what to do. Also throws whatever NATS refuses, see {@link
+ * natsFault}.
+ */
+export async function openStreams(
+  jsm: JetStreamManager,
+  plan: StreamsPlan,
+  checkReplication?: ReplicationCheck,
+): Promise<StreamInfo[]> {
+  const first = plan.pool?.first ?? 0;
+  const found = await inTurns(plan.shards, (index) => find(jsm, plan, first + index));
+  const existing = found.filter((info) => info !== undefined);
+  for (const info of existing) checkMeaning(info, plan);
+  let generation = (!plan.pool && generationOf(existing[0])) || plan.generation;
+  if (existing.some((info) => generationOf(info) !== generation)) {
+    throw refused(plan, 'its streams are of several generations; restore all of them from one backup');
+  }
+  const missing = found.findIndex((info) => info === undefined);
+  if (missing >= 0 && (found[0] !== undefined || existing.some(({ state }) => state.last_seq > 0))) {
+    throw refused(
+      plan,
+      `the stream ${streamName(plan.prefix, first + missing)} is missing; restore it from a backup, or choose another ` +
+        'nats.streamPrefix to begin anew',
+    );
+  }
+  if (missing >= 0 || existing.some(({ config }) => config.num_replicas < plan.replicas)) {
+    const action = missing >= 0 ? 'creating the streams' : 'raising the replicas';
+    await checkReplication?.(plan.replicas, `${action} of the log ${plan.prefix}`);
+  }
+  if (existing.length === 0 && !plan.pool) generation = await claim(jsm, plan);
+  // The first one is changed last, too. If only others have more copies, there was no room for all to have them.
+  const copies = found[0]?.config.num_replicas ?? 0;
+  const open = async (index: number): Promise<StreamInfo> => {
+    const info = found[index];
+    const wanted = wish(plan, first + index, generation);
+    if (info !== undefined && copies <= plan.replicas)
+      wanted.num_replicas = Math.max(plan.replicas, info.config.num_replicas);
+    return info === undefined ? await make(jsm, wanted) : await strengthen(jsm, info, wanted);
+  };
+  // A single server checks its room and reserves it in two steps. Requests that come together may get more than it has,
+  // and then it refuses even to lower their limits.
+  const atOnce = plan.maxBytesPerShard > 0 && plan.replicas === 1 ? 1 : AT_ONCE;
+  const others = await inTurns(plan.shards - 1, (index) => open(index + 1), atOnce);
+  return [await open(0), ...others];
+}
+
+/** How an existing log was made, or undefined if there is none with that prefix. */
+export async function madeAs(
+  jsm: JetStreamManager,
+  prefix: string,
+): Promise<Pick<StreamsPlan, 'shards' | 'replicas' | 'storage'> | undefined> {
+  // The second stream is there even if the first one was lost.
+  const info = (await find(jsm, { prefix }, 0)) ?? (await find(jsm, { prefix }, 1));
+  const shards = info?.config.metadata?.[SHARDS];
+  if (info === undefined || shards === undefined) return undefined;
+  const { num_replicas: replicas, storage } = info.config;
+  return { shards: Number(shards), replicas, storage: storage as StreamsPlan['storage'] };
+}
+
+/**
+ * Decides the generation of a new log. If several brokers start it together, the one that creates a certain stream
+ * first wins. That is not the stream created last, whose existence shows that the log is complete.
+ */
+async function claim(jsm: JetStreamManager, plan: StreamsPlan): Promise<string> {
+  const shard = plan.shards > 1 ? 1 : 0;
+  try {
+    await jsm.streams.add(wish(plan, shard, plan.generation));
+    return plan.generation;
+  } catch (error) {
+    const info = apiCode(error) === API.taken ? await appearing(jsm, plan, shard) : undefined;
+    if (info === undefined) throw natsFault(error, `making the stream ${streamName(plan.prefix, shard)}`);
+    checkMeaning(info, plan);
+    return generationOf(info) ?? plan.generation;
+  }
+}
+
+/** Waits for a stream that is being created. In a cluster, some servers may not find it yet. */
+async function appearing(
+  jsm: JetStreamManager,
+  plan: StreamsPlan,
+  shard: number,
+): Promise<StreamInfo | undefined> {
+  for (let look = 1; look < LOOKS; look++) {
+    const info = await find(jsm, plan, shard);
+    if (info !== undefined) return info;
+    await sleep(plan.clock, LOOK_AGAIN_MS);
+  }
+  return find(jsm, plan, shard);
+}
+
+/**
+ * Raises the limit of a full stream to make room for that many bytes, until {@link giveBack} restores it. This allows
+ * settling what is in the stream, so that it can shrink.
+ */
+export async function lend(jsm: JetStreamManager, name: string, bytes: number, limit: number): Promise<void> {
+  const { config, state } = await jsm.streams.info(name);
+  if (config.max_bytes < 0 || config.max_bytes >= state.bytes + bytes) return;
+  const metadata = { ...config.metadata, [LIMIT]: String(limit) };
+  const more = Math.ceil(state.bytes + bytes + limit * LENT_SHARE);
+  await jsm.streams.update(name, { ...config, max_bytes: more, metadata });
+}
+
+/** Restores the limit of a stream that was extended, once the stream has shrunk enough. */
+export async function giveBack(
+  jsm: JetStreamManager,
+  { config, state }: StreamInfo,
+  limit: number,
+): Promise<void> {
+  if (config.metadata?.[LIMIT] === undefined || !isShort(state.bytes, limit)) return;
+  const { [LIMIT]: _, ...metadata } = config.metadata;
+  await jsm.streams.update(config.name, { ...config, max_bytes: limit, metadata });
+}
+
+function isShort(bytes: number, limit: number): boolean {
+  return bytes <= limit / 2;
+}
+
+/** The name of the log that a stream belongs to. If a log is created anew, it gets another name. */
+export function generationOf(info: StreamInfo | undefined): string | undefined {
+  return info?.config.metadata?.[GENERATION];
+}
+
+function wish(
+  plan: StreamsPlan,
+  shard: number,
+  generation: string,
+): Partial<StreamConfig> & { name: string } {
+  const { prefix, replicas, storage, maxBytesPerShard, pool } = plan;
+  return {
+    name: streamName(prefix, shard),
+    subjects: [tasksSubject(prefix, shard), ownerSubject(prefix, shard)],
+    storage: storage as StreamConfig['storage'],
+    retention: 'limits' as StreamConfig['retention'],
+    discard: 'new' as StreamConfig['discard'],
+    num_replicas: replicas,
+    max_bytes: maxBytesPerShard > 0 ? maxBytesPerShard : -1,
+    max_age: 0,
+    max_msgs: -1,
+    max_msg_size: -1,
+    max_msgs_per_subject: UNREACHED,
+    duplicate_window: nanos(DUPLICATE_WINDOW_MS),
+    allow_direct: false,
+    metadata: {
+      ...FORMAT,
+      [SHARDS]: String(plan.shards),
+      [GENERATION]: generation,
+      ...(pool && { [POOL]: pool.name }),
+    },
+  };
+}
+
+async function find(
+  jsm: JetStreamManager,
+  { prefix }: Pick<StreamsPlan, 'prefix'>,
+  shard: number,
+): Promise<StreamInfo | undefined> {
+  const name = streamName(prefix, shard);
+  try {
+    return await jsm.streams.info(name);
+  } catch (error) {
+    if (apiCode(error) === API.noStream) return undefined;
+    throw natsFault(error, `looking for the stream ${name}`);
+  }
+}
+
+async function make(
+  jsm: JetStreamManager,
+  wanted: Partial<StreamConfig> & { name: string },
+): Promise<StreamInfo> {
+  try {
+    return await jsm.streams.add(wanted);
+  } catch (error) {
+    throw natsFault(error, `making the stream ${wanted.name}`);
+  }
+}
+
+/** Checks that the records of an existing stream mean the same as ours. */
+function checkMeaning({ config }: StreamInfo, plan: StreamsPlan): void {
+  const { metadata = {} } = config;
+  const shards = metadata[SHARDS];
+  if (shards === undefined) {
+    throw refused(plan, `the stream ${config.name} is not of AgentHub; choose another nats.streamPrefix`);
+  }
+  if (Number(shards) !== plan.shards) {
+    throw refused(
+      plan,
+      `it was made with ${shards} shards; set shards to ${shards}, or choose another nats.streamPrefix and \`agenthub import\` what is here`,
+      'shards',
+    );
+  }
+  if (metadata[POOL] !== plan.pool?.name) {
+    throw refused(
+      plan,
+      `the stream ${config.name} is of the pool ${metadata[POOL] ?? 'default'}, not ${plan.pool?.name ?? 'default'}: ` +
+        'the document of its pools was lost; restore all from one backup',
+    );
+  }
+  for (const [key, ours] of Object.entries(FORMAT)) {
+    if (metadata[key] === ours) continue;
+    throw refused(
+      plan,
+      `${config.name} has ${key} ${String(metadata[key])}, and this version reads ${ours}; run the version that ` +
+        'made it, or choose another nats.streamPrefix',
+    );
+  }
+}
+
+async function strengthen(
+  jsm: JetStreamManager,
+  info: StreamInfo,
+  wanted: Partial<StreamConfig> & { name: string },
+): Promise<StreamInfo> {
+  const { config } = info;
+  const weaker = (key: string, has: unknown, says: unknown, how: string): HubError =>
+    new HubError(
+      'precondition',
+      `the stream ${config.name} has ${String(has)}, and ${key} says ${String(says)}: a log is never made weaker ` +
+        `by itself; ${how}`,
+      { field: key },
+    );
+  const { num_replicas: replicas = 1, max_bytes: limit = -1 } = wanted;
+  if (config.num_replicas > replicas) {
+    throw weaker('nats.replicas', config.num_replicas, replicas, `set it to ${config.num_replicas}`);
+  }
+  if (config.storage !== wanted.storage) {
+    throw weaker('nats.storage', config.storage, wanted.storage, `set it to ${config.storage}`);
+  }
+  const { [LIMIT]: _, ...former } = config.metadata ?? {};
+  const metadata = { ...former, ...wanted.metadata };
+  // A stream that was extended, or whose limit was lowered, gets that limit once it has shrunk.
+  const isLarger = config.max_bytes < 0 || config.max_bytes > limit;
+  if (limit > 0 && isLarger && !isShort(info.state.bytes, limit)) {
+    wanted.max_bytes = config.max_bytes;
+    metadata[LIMIT] = String(limit);
+  }
+  const same =
+    config.metadata?.[LIMIT] === metadata[LIMIT] &&
+    Object.entries(wanted).every(
+      ([key, value]) =>
+        key === 'metadata' ||
+        JSON.stringify(config[key as keyof StreamConfig] ?? false) === JSON.stringify(value),
+    );
+  if (same) return info;
+  try {
+    return await jsm.streams.update(config.name, { ...config, ...wanted, metadata });
+  } catch (error) {
+    throw natsFault(error, `upgrading the stream ${config.name}`);
+  }
+}
+
+function refused(plan: StreamsPlan, why: string, field = 'nats.streamPrefix'): HubError {
+  return new HubError('precondition', `the log ${plan.prefix} on NATS can't be used: ${why}`, { field });
+}
+
+/** Calls `run` for 0 to `count - 1`, `atOnce` at a time, and returns the results. */
+async function inTurns<T>(count: number, run: (index: number) => Promise<T>, atOnce = AT_ONCE): Promise<T[]> {
+  const outcomes: T[] = [];
+  for (let start = 0; start < count; start += atOnce) {
+    const length = Math.min(atOnce, count - start);
+    outcomes.push(...(await Promise.all(Array.from({ length }, (_, index) => run(start + index)))));
+  }
+  return outcomes;
+}

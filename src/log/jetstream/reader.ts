@@ -1,0 +1,313 @@
+import type { JetStreamManager, Msg, NatsConnection, StoredMsg, StreamState, Subscription } from 'nats';
+import { createInbox } from 'nats';
+import type { Clock, Timer } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import { hedged } from '../../nats/hedged.ts';
+import { answerControl, pushConsumer, pushedOf, SILENCE_MS } from '../../nats/push-consumer.ts';
+import type { Allowance } from '../byte-semaphore.ts';
+import type { LogReader, Reading, Subject } from '../log.ts';
+
+/** Milliseconds between attempts to create a consumer. */
+const RETRY_MS = 200;
+/** How many bytes the server may have in flight to a consumer with flow control. */
+export const WINDOW_BYTES = 32 * 2 ** 20;
+
+/** A connection to NATS, with its JetStream API. */
+export interface Link {
+  readonly nats: NatsConnection;
+  readonly jsm: JetStreamManager;
+}
+
+/** A record that was given to a reader: its sequence number, and when it was stored. */
+export interface Given {
+  readonly sequence: number;
+  readonly storedAt: string;
+}
+
+/** What a {@link StreamReader} reads, and whom it notifies. */
+export interface StreamReaderOptions {
+  /** The connection for readers that have caught up. It carries only new records, because owners wait for them. */
+  readonly following: Link;
+  /** The connection for readers that are catching up. Their flood of records would delay everything else. */
+  readonly replaying: Link;
+  /** Limits the bytes in flight on the replaying connection. */
+  readonly replays: Allowance;
+  /** Says whether NATS has refused to tell this user about the account. */
+  readonly account: { readonly isForbidden: boolean };
+  readonly clock: Clock;
+  readonly stream: string;
+  /** The subject of the owner's records. */
+  readonly ownerSubject: string;
+  /** The prefix of inboxes. */
+  readonly inboxes: string;
+  readonly from: number;
+  readonly reader: LogReader;
+  /** The first record that this process still retains, although the stream may have earlier ones. */
+  readonly first: () => number;
+  /**
+   * The last record that any reader of this process was given. Truncations by this process may rely on its existence.
+   */
+  readonly given: { last: Given | undefined };
+  /** Called before a record is given. */
+  readonly coming: (sequence: number, subject: Subject, length: number) => void;
+  /** Called after a record was given. */
+  readonly came: (sequence: number, message: Msg) => void;
+  /** Called after records were given, and when reading has ended. */
+  readonly moved: () => void;
+  readonly stopped: (reader: StreamReader) => void;
+}
+
+/**
+ * Reads a stream through a push consumer. The consumer is replaced whenever it may have missed something: after a gap
+ * in its deliveries, after a reconnect, or after too much silence.
+ *
+ * If servers lose power before they flush, a stream can lose its tail and then reuse the sequence numbers. Reading on
+ * from the last known number would then skip acknowledged records. So before a consumer is created, the last record
+ * that was given must still be there, identified by the nanosecond at which the stream stored it.
+ */
+export class StreamReader implements Reading {
+  /** The sequence number of the next record to give. */
+  next: number;
+  caughtUp = false;
+  private readonly options: StreamReaderOptions;
+  private readonly ownConsumers = new Set<Promise<unknown>>();
+  private attempt = 0;
+  private stoppedAlready = false;
+  /** The last record that was durable when reading began. */
+  private target: number | undefined;
+  /** The last record that this reader gave. */
+  private last: Given | undefined;
+  private subscription: Subscription | undefined;
+  private consumer: string | undefined;
+  private delivered = 0;
+  private heardAt = 0;
+  private retry: Timer | undefined;
+  /** Returns its share of the allowance for replays. */
+  private giveBack: (() => void) | undefined;
+
+  constructor(options: StreamReaderOptions) {
+    this.options = options;
+    this.next = Math.max(1, options.from);
+    void this.open();
+  }
+
+  stop(): void {
+    if (this.stoppedAlready) return;
+    this.stoppedAlready = true;
+    this.leave();
+    this.options.stopped(this);
+    this.options.moved();
+  }
+
+  /** Replaces the consumer. */
+  renew(): void {
+    if (this.stoppedAlready) return;
+    this.leave();
+    void this.open();
+  }
+
+  /** Replaces the consumer if it has been silent for too long. */
+  check(now: number): void {
+    if (this.consumer !== undefined && Math.abs(now - this.heardAt) > SILENCE_MS) this.renew();
+  }
+
+  /** Resolves when the server has been asked to remove all consumers of this reader. */
+  async removed(): Promise<void> {
+    await Promise.allSettled(this.ownConsumers);
+  }
+
+  private leave(): void {
+    this.attempt++;
+    this.retry?.cancel();
+    this.giveBack?.();
+    this.subscription?.unsubscribe();
+    this.subscription = undefined;
+    if (this.consumer !== undefined) this.remove(this.consumer);
+    this.consumer = undefined;
+  }
+
+  private remove(consumer: string): void {
+    const { following, stream } = this.options;
+    // If this fails, the server removes the consumer once it has been inactive for long enough.
+    const removal = following.jsm.consumers.delete(stream, consumer).catch(() => {});
+    this.ownConsumers.add(removal);
+    void removal.finally(() => this.ownConsumers.delete(removal));
+  }
+
+  private async open(): Promise<void> {
+    const { following, replaying, replays, stream, clock } = this.options;
+    const attempt = ++this.attempt;
+    const stale = (): boolean => attempt !== this.attempt;
+    try {
+      const [{ bytes }] = await Promise.all([this.reachStream(), this.reachCluster()]);
+      if (stale()) return;
+      if (!this.caughtUp) {
+        // The server starts with a small window and doubles it, so at most half of a stream is ever in flight.
+        const giveBack = await replays.take(Math.min(bytes / 2, WINDOW_BYTES));
+        if (stale()) return giveBack();
+        this.giveBack = giveBack;
+      }
+      // Taken before the stream is asked, because other readers go on reading in the meantime.
+      const { last } = this.options.given;
+      // Looked for before the stream is asked where it begins, because others may truncate it in the meantime.
+      const missing = last && !(await isStored(following.jsm, stream, last)) ? last : undefined;
+      const { state } = await following.jsm.streams.info(stream);
+      if (stale()) return;
+      if (missing && missing.sequence >= state.first_seq) return this.fail(this.lost(missing, state));
+      if (this.last && state.first_seq > this.last.sequence + 1)
+        return this.fail(this.overtaken(state.first_seq));
+      // The stream may have lost its tail since reading began, and then nothing comes that would reach the target.
+      this.target = Math.min(this.target ?? Infinity, state.last_seq);
+      // A reader that was given something must continue right behind it, to notice if others have truncated more.
+      if (!this.last) this.next = Math.max(this.next, state.first_seq, this.options.first());
+      this.settle();
+      if (stale()) return;
+      const { nats, jsm } = this.caughtUp ? following : replaying;
+      const inbox = createInbox(this.options.inboxes);
+      this.delivered = 0;
+      this.subscription = nats.subscribe(inbox, {
+        callback: (error, message) => {
+          if (stale()) return;
+          if (error) this.failed(error);
+          else this.take(nats, message);
+        },
+      });
+      const { name } = await jsm.consumers.add(stream, pushConsumer(inbox, this.next));
+      if (stale()) return this.remove(name);
+      this.consumer = name;
+      this.heardAt = clock.now();
+    } catch (error) {
+      if (!stale()) this.failed(error);
+    }
+  }
+
+  /** Resolves when the stream has a leader. Only this is {@link hedged}: other answers hold a whole record. */
+  private async reachStream(): Promise<StreamState> {
+    const { following, stream, clock } = this.options;
+    return (await hedged(clock, () => following.jsm.streams.info(stream))).state;
+  }
+
+  /**
+   * Resolves when the servers have the leader that makes consumers. The request for one can't be {@link hedged}, but that
+   * for the account goes to the same leader. A user who may not ask it takes the chance.
+   */
+  private async reachCluster(): Promise<void> {
+    const { following, clock, account } = this.options;
+    if (account.isForbidden) return;
+    await hedged(clock, () => following.jsm.getAccountInfo()).catch((error: unknown) => {
+      if (natsFault(error, 'asking for the account').code !== 'permission') throw error;
+    });
+  }
+
+  /** Ends the reading if a retry is pointless, otherwise tries again later. */
+  private failed(cause: unknown): void {
+    const { stream, clock } = this.options;
+    if (apiCode(cause) === API.noStream) {
+      return this.fail(
+        new HubError(
+          'corrupt',
+          `the stream ${stream} has been deleted; restore it from a backup, or choose another nats.streamPrefix`,
+        ),
+      );
+    }
+    const error = natsFault(cause, `reading the stream ${stream}`);
+    if (error.code === 'permission') return this.fail(error);
+    this.leave();
+    this.retry = clock.after(RETRY_MS, () => {
+      if (!this.stoppedAlready) void this.open();
+    });
+  }
+
+  /** The error if a record that was given is neither stored nor truncated. */
+  private lost(last: Given, state: StreamState): HubError {
+    return new HubError(
+      'corrupt',
+      `the stream ${this.options.stream} has lost acknowledged records: it ends at ${state.last_seq}, and record ` +
+        `${last.sequence} is not the one that was read before; restart the broker, so that it begins with what is ` +
+        'left (nats.sync tells how to lose nothing)',
+    );
+  }
+
+  private take(nats: NatsConnection, message: Msg): void {
+    const { ownerSubject, clock, reader } = this.options;
+    this.heardAt = clock.now();
+    const { caughtUp } = this;
+    const pushed = pushedOf(message);
+    if (pushed === undefined) {
+      const delivered = answerControl(nats, message);
+      // The consumer is idle. If not everything has arrived, the rest must have been truncated in the meantime.
+      if (delivered !== undefined && (delivered !== this.delivered || !this.caughtUp)) this.renew();
+      return;
+    }
+    const { sequence, storedAt } = pushed;
+    if (pushed.delivered !== this.delivered + 1) return this.renew();
+    this.delivered++;
+    if (this.last && sequence > this.last.sequence + 1) return this.fail(this.overtaken(sequence));
+    const isNext = sequence >= this.next;
+    if (isNext) this.next = sequence + 1;
+    // Truncated records may only be skipped at the beginning. After a record that was given, they would be missing.
+    if (isNext && (this.last !== undefined || sequence >= this.options.first())) {
+      this.last = { sequence, storedAt };
+      const { given } = this.options;
+      if (sequence > (given.last?.sequence ?? 0)) given.last = this.last;
+      const subject = message.subject === ownerSubject ? 'owner' : 'tasks';
+      // Copied, because the original is part of a larger buffer of the socket, and would keep all of it in memory.
+      const bytes = Buffer.from(message.data);
+      this.options.coming(sequence, subject, bytes.length);
+      reader.record(sequence, subject, bytes);
+      this.options.came(sequence, message);
+    }
+    if (this.stoppedAlready) return;
+    this.settle();
+    this.options.moved();
+    // From now on, read through the connection for readers that have caught up.
+    if (this.caughtUp && !caughtUp) this.renew();
+  }
+
+  private settle(): void {
+    if (this.caughtUp || this.target === undefined) return;
+    if (this.next <= this.target) return;
+    this.caughtUp = true;
+    this.giveBack?.();
+    this.options.reader.caughtUp();
+  }
+
+  /**
+   * The error if records were truncated before they were read. The reader has missed the decisions in them, so it must
+   * start from scratch.
+   */
+  private overtaken(sequence: number): HubError {
+    return new HubError(
+      'aborted',
+      `the stream ${this.options.stream} was truncated up to ${sequence}, past what was read; ` +
+        'reading begins anew',
+    );
+  }
+
+  private fail(error: HubError): void {
+    if (this.stoppedAlready) return;
+    this.stop();
+    this.options.reader.failed(error);
+  }
+}
+
+/** Whether the stream still has exactly that record, rather than another one in its place. */
+export async function isStored(
+  jsm: JetStreamManager,
+  stream: string,
+  { sequence, storedAt }: Given,
+): Promise<boolean> {
+  try {
+    return nanosecondsOf(await jsm.streams.getMessage(stream, { seq: sequence })) === storedAt;
+  } catch (error) {
+    if (apiCode(error) === API.noMessage) return false;
+    throw error;
+  }
+}
+
+/** Nanoseconds since the epoch. Go omits trailing zeros of a fraction. */
+function nanosecondsOf({ time, timestamp }: StoredMsg): string {
+  const fraction = timestamp.replace('Z', '').split('.')[1] ?? '';
+  return `${Math.floor(time.getTime() / 1000)}${fraction.padEnd(9, '0')}`;
+}

@@ -1,0 +1,128 @@
+import type { StreamInfo } from 'nats';
+import { Catalog } from '../file/record-index.ts';
+import type { Given, StreamReader } from './reader.ts';
+import { ownerSubject, streamName, tasksSubject } from './provision.ts';
+import type { Log, Replication, Subject } from '../log.ts';
+
+type AppendDone = Parameters<Log['append']>[2];
+
+/** The approximate number of bytes that a stream stores in addition to each record: frame, subject and headers. */
+export const OVERHEAD_BYTES = 160;
+
+/** What this process knows about the stream of a shard. */
+export class Stream {
+  readonly name: string;
+  readonly subjects: Readonly<Record<Subject, string>>;
+  /** The lengths of records that this process appended or read. */
+  readonly catalog: Catalog;
+  /** The size in the store of NATS when last asked, plus what has been appended here since. */
+  stored: number;
+  readonly readers = new Set<StreamReader>();
+  /** The last record that any of the readers gave. */
+  readonly given: { last: Given | undefined } = { last: undefined };
+  /** How often a server had failed when a reader last gave a record. */
+  lossesBefore = 0;
+  replication: Replication = { available: true, behind: 0, lag: 0 };
+  /** The last sequence number that the leader reported. */
+  private lastSequence = 0;
+  /** Bytes that appends ever added to `stored`. */
+  private added = 0;
+  /** Owner records that are stored, but that some reader has not been given yet. */
+  private unread: { readonly sequence: number; readonly done: AppendDone }[] = [];
+
+  constructor(prefix: string, shard: number, { state }: StreamInfo) {
+    this.name = streamName(prefix, shard);
+    this.subjects = { tasks: tasksSubject(prefix, shard), owner: ownerSubject(prefix, shard) };
+    // A stream that has never held a record reports 0 as its first sequence number.
+    this.catalog = new Catalog(Math.max(1, state.first_seq));
+    this.catalog.next = Math.max(this.catalog.first, state.last_seq + 1);
+    this.stored = state.bytes;
+  }
+
+  /** Whether a reader here has caught up, and so waits for new records. */
+  get isFollowed(): boolean {
+    for (const reader of this.readers) if (reader.caughtUp) return true;
+    return false;
+  }
+
+  /**
+   * The approximate size in the store of NATS. A reader that has caught up has seen every record, so it can be
+   * computed.
+   */
+  get taken(): number {
+    const { first, next, bytes } = this.catalog;
+    return this.isFollowed ? bytes + (next - first) * OVERHEAD_BYTES : this.stored;
+  }
+
+  /** Notes that the stream has that record. */
+  note(sequence: number, subject: Subject, length: number): void {
+    const { catalog } = this;
+    if (sequence < catalog.first) return;
+    catalog.put(sequence, 1, 0, length);
+    if (subject === 'owner' && sequence > catalog.owner) catalog.owner = sequence;
+  }
+
+  /**
+   * Notes that a record was appended by this process. For an owner record, `done` is called only when all readers that
+   * have caught up have been given it.
+   */
+  appended(sequence: number, subject: Subject, length: number, done: AppendDone): void {
+    this.note(sequence, subject, length);
+    this.stored += length + OVERHEAD_BYTES;
+    this.added += length + OVERHEAD_BYTES;
+    if (subject === 'owner' && !this.isRead(sequence)) this.unread.push({ sequence, done });
+    else done(undefined, sequence);
+  }
+
+  /** Called when readers have advanced. Answers the appends that were waiting for them. */
+  release(): void {
+    while (this.unread.length > 0 && this.isRead(this.unread[0]!.sequence)) {
+      const { done, sequence } = this.unread.shift()!;
+      done(undefined, sequence);
+    }
+  }
+
+  /**
+   * Asks NATS for the current state of the stream, because other processes append and truncate, too. `copies` is how
+   * many it should have.
+   */
+  async refresh(ask: (name: string) => Promise<StreamInfo>, copies: number): Promise<StreamInfo> {
+    const { added } = this;
+    const info = await ask(this.name).catch((error: unknown) => {
+      this.replication = { ...this.replication, available: false };
+      throw error;
+    });
+    const { state, cluster } = info;
+    this.replication = replicationOf(cluster, copies);
+    this.lastSequence = Math.max(this.lastSequence, state.last_seq);
+    this.stored = state.bytes + this.added - added;
+    if (state.first_seq > this.catalog.first) this.catalog.drop(state.first_seq);
+    return info;
+  }
+
+  /**
+   * The number of records that the stream is known to have, and that its slowest reader here has not been given yet.
+   */
+  get lag(): number {
+    const last = Math.max(this.lastSequence, this.catalog.next - 1);
+    let most = 0;
+    for (const { next } of this.readers) most = Math.max(most, last + 1 - next);
+    return most;
+  }
+
+  private isRead(sequence: number): boolean {
+    for (const reader of this.readers) if (reader.caughtUp && reader.next <= sequence) return false;
+    return true;
+  }
+}
+
+/** Servers that keep only one copy report nothing about replicas, even if somebody has lowered their number. */
+function replicationOf(cluster: StreamInfo['cluster'], copies: number): Replication {
+  const replicas = cluster?.replicas ?? [];
+  const current = replicas.filter((one) => one.current && one.offline !== true).length;
+  return {
+    available: cluster === undefined || (cluster.leader ?? '') !== '',
+    behind: Math.max(replicas.length, copies - 1) - current,
+    lag: replicas.reduce((most, { lag = 0 }) => Math.max(most, lag), 0),
+  };
+}

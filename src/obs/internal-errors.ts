@@ -1,0 +1,56 @@
+import { channel } from 'node:diagnostics_channel';
+import type { StatusObject } from '@grpc/grpc-js';
+import type { Clock } from '../std/clock.ts';
+import type { HubError } from '../std/errors.ts';
+import { toHubError } from '../std/errors.ts';
+import type { Logger } from '../std/logger.ts';
+import type { Refusal } from '../wire/gen/agenthub/v1/session_pb.ts';
+import * as status from '../wire/native/status.ts';
+
+/**
+ * The minimum time between two log lines about the same fault, in milliseconds. A fault that occurs with every task
+ * must not fill the disk.
+ */
+const AGAIN_MS = 60_000;
+
+/** Carries the `internal` errors that are sent to clients, who can't see where they came from. */
+const faults = channel('agenthub.faults');
+
+/** The gRPC status for `error`. Internal errors are also logged, see {@link logFaults}. */
+export function statusOf(error: unknown): StatusObject {
+  return status.statusOf(noted(toHubError(error)));
+}
+
+/** The refusal of item `index` of a batch. Internal errors are also logged, see {@link logFaults}. */
+export function refusalOf(index: number, error: HubError): Refusal {
+  return status.refusalOf(index, noted(error));
+}
+
+/**
+ * Logs the internal errors of all brokers in this process, with their stacks, but only once a minute for each place in
+ * the code. Returns a function that stops this.
+ */
+export function logFaults(clock: Clock, logger: Logger): () => void {
+  const written = new Map<string, number>();
+  const write = (message: unknown): void => {
+    const error = message as HubError;
+    const place = placeOf(error);
+    const now = clock.now();
+    if (Math.abs(now - (written.get(place) ?? -Infinity)) < AGAIN_MS) return;
+    written.set(place, now);
+    logger.error({ error }, 'a fault of AgentHub; please report this');
+  };
+  faults.subscribe(write);
+  return () => void faults.unsubscribe(write);
+}
+
+function noted(error: HubError): HubError {
+  if (error.code === 'internal') faults.publish(error);
+  return error;
+}
+
+/** The place where the error was thrown: the first line of the stack that refers to code. */
+function placeOf(error: HubError): string {
+  const { stack = '' } = error.cause instanceof Error ? error.cause : error;
+  return /\n +at .*/.exec(stack)?.[0] ?? '';
+}

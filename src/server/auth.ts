@@ -1,0 +1,156 @@
+import type { Config } from '../config/schema.ts';
+import { Audit } from '../auth/audit.ts';
+import { guardListen, Lock } from '../auth/authenticator.ts';
+import { Door } from '../auth/access-control.ts';
+import type { IssuerOptions } from '../auth/jwt.ts';
+import { JwtIssuer } from '../auth/jwt.ts';
+import type { LiveFileParts } from '../config/watched-file.ts';
+import { LiveFile } from '../config/watched-file.ts';
+import { readNamespaces, readPolicy } from '../auth/policy-file.ts';
+import type { Tokens } from '../auth/tokens.ts';
+import { listedTokens, readTokens, showNamespaces } from '../auth/tokens.ts';
+import { toHubError } from '../std/errors.ts';
+import { Namespaces } from '../auth/policy/namespaces.ts';
+import type { Role } from '../auth/policy/principal.ts';
+
+/** Where Kubernetes mounts the credentials for its API server. */
+const POD = '/var/run/secrets/kubernetes.io/serviceaccount';
+
+/** Authentication and authorization as configured. */
+export interface Entrance {
+  readonly door: Door;
+  /** The current namespaces. */
+  readonly namespaces: () => Namespaces;
+  /**
+   * Sets the function that is called whenever the policy, the tokens or the namespaces have changed, so that sessions
+   * can be checked again.
+   */
+  watch(rejudge: () => void): void;
+  /** Stops watching files. */
+  close(): void;
+}
+
+/**
+ * Sets up authentication and authorization. Files are reloaded when they change.
+ *
+ * @throws HubError `invalid` if a file is not valid, or if strangers could connect without the configuration allowing
+ *   it.
+ */
+export function openEntrance(config: Config, parts: LiveFileParts): Entrance {
+  const { clock, logger, metrics } = parts;
+  let rejudge = (): void => {};
+  const { auth, jwt, serviceAccounts, insecure } = config;
+  const audit = new Audit(logger, metrics, clock, auth.policyFile);
+  const closing: (() => void)[] = [];
+  const close = (): void => {
+    for (const one of closing) one();
+  };
+  const live = <T>(
+    path: string,
+    what: string,
+    read: (text: string) => T,
+    key: string,
+    changed = (): void => {},
+  ) => {
+    const actor = { who: 'broker', peer: '' };
+    const file = new LiveFile({
+      path,
+      what,
+      ...parts,
+      read,
+      changed: (error) => {
+        audit.act(actor, 'reload', key, error && toHubError(error));
+        if (!error) changed();
+      },
+    });
+    closing.push(() => file.close());
+    return file;
+  };
+  const tokensOf = (list: 'tokens' | 'adminTokens', role: Role): (() => readonly Tokens[]) => {
+    const listed = listedTokens(auth[list], role);
+    const path = auth[`${list}File`];
+    if (path === undefined) return () => [listed];
+    const what = `auth.${list}File: the file ${path}`;
+    const read = (text: string): Tokens => readTokens(text, role, what);
+    const file = live(path, what, read, `auth.${list}File`, () => rejudge());
+    return () => [listed, file.value];
+  };
+  const issuerOf = (options: IssuerOptions): JwtIssuer => {
+    const issuer = new JwtIssuer(options, parts);
+    closing.push(() => issuer.close());
+    return issuer;
+  };
+  try {
+    const tokens = tokensOf('tokens', 'agent');
+    const adminTokens = tokensOf('adminTokens', 'admin');
+    const issuers: JwtIssuer[] = [];
+    if (jwt.issuer !== undefined) {
+      const { issuer, jwks, namespaceClaim: namespaces = false } = jwt;
+      issuers.push(issuerOf({ ...jwt, source: 'jwt', section: 'jwt', issuer, jwks: jwks!, namespaces }));
+    }
+    if (serviceAccounts.issuer !== undefined) {
+      issuers.push(
+        issuerOf({
+          ...serviceAccounts,
+          source: 'serviceaccount',
+          section: 'serviceAccounts',
+          issuer: serviceAccounts.issuer,
+          jwks: serviceAccounts.jwks ?? 'https://kubernetes.default.svc/openid/v1/jwks',
+          ...(serviceAccounts.jwks === undefined
+            ? { caFile: `${POD}/ca.crt`, tokenFile: `${POD}/token` }
+            : { caFile: serviceAccounts.caFile }),
+          nameClaim: 'sub',
+          groupsClaim: 'groups',
+          namespaces: serviceAccounts.namespaced,
+        }),
+      );
+    }
+    const known = [...tokens(), ...adminTokens()].some(({ size }) => size > 0);
+    const open = !known && issuers.length === 0 && auth.certificates === 'none' && !insecure;
+    guardListen(config.grpc.host, 'grpc.host', open);
+    guardListen(config.http.host, 'http.host', open);
+    if (config.http.privatePort !== undefined) guardListen(config.http.privateHost, 'http.privateHost', open);
+    const { policyFile: path } = auth;
+    const policy =
+      path === undefined
+        ? undefined
+        : live(
+            path,
+            `auth.policyFile: the file ${path}`,
+            (text) => readPolicy(text, path),
+            'auth.policyFile',
+            () => rejudge(),
+          );
+    const { namespacesFile } = auth;
+    const spaces =
+      namespacesFile === undefined
+        ? undefined
+        : live(
+            namespacesFile,
+            `auth.namespacesFile: the file ${namespacesFile}`,
+            (text) => readNamespaces(text, namespacesFile),
+            'auth.namespacesFile',
+            () => rejudge(),
+          );
+    const namespaces = (): Namespaces => spaces?.value ?? Namespaces.none;
+    const shown = jwt.namespaceClaim !== undefined || serviceAccounts.namespaced;
+    const lock = new Lock({ tokens, adminTokens, issuers, certificates: auth.certificates, insecure, clock });
+    return {
+      door: new Door({
+        lock,
+        audit,
+        policy: () => policy?.value,
+        namespaces,
+        showNamespaces: () => shown || [...tokens(), ...adminTokens()].some(showNamespaces),
+      }),
+      namespaces,
+      watch: (listener) => {
+        rejudge = listener;
+      },
+      close,
+    };
+  } catch (error) {
+    close();
+    throw error;
+  }
+}

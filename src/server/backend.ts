@@ -1,0 +1,134 @@
+import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
+import { TaskTraces } from '../broker/ingress/tracing.ts';
+import type { Vitals } from '../cluster/cluster.ts';
+import type { Meeting } from './cluster.ts';
+import { meet } from './cluster.ts';
+import type { Config } from '../config/schema.ts';
+import { LEVEL } from '../api/sessions/session.ts';
+import { DiskStorage, hasLog } from '../log/file/disk.ts';
+import { FileLog } from '../log/file/file-log.ts';
+import { JetStreamLog } from '../log/jetstream/jetstream-log.ts';
+import type { Log } from '../log/log.ts';
+import { MemoryLog } from '../log/memory.ts';
+import { NatsCredentials } from '../nats/credentials.ts';
+import { NatsFigures } from '../nats/metrics.ts';
+import { sleep } from '../std/clock.ts';
+import { toHubError } from '../std/errors.ts';
+import type { Logger } from '../std/logger.ts';
+import { packageVersion, stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
+import { openSpans } from './tracing.ts';
+
+/** How long to wait at the start for problems that may pass, by error code and field, in milliseconds. */
+const PATIENCE_MS: Readonly<Record<string, number>> = {
+  unavailable: 60_000,
+  // NATS servers that have not found each other yet can't provide enough replicas.
+  'precondition nats.replicas': 20_000,
+};
+const AGAIN_MS = 1000;
+
+/** What a broker stands on: its name, its log and its cluster, and the collector of its traces. */
+export interface Foundation {
+  /** The id of the broker: its name, and something random. */
+  readonly id: string;
+  readonly version: string;
+  readonly log: Log;
+  readonly meeting: Meeting;
+  readonly nats: Connecting;
+  /** `undefined` if nothing is traced. */
+  readonly traces: TaskTraces | undefined;
+  /** Leaves the cluster, and writes out the log. */
+  close(): Promise<void>;
+}
+
+/** What all connections to NATS share. */
+interface Connecting {
+  readonly figures: NatsFigures;
+  /** `undefined` without NATS. */
+  readonly credentials: NatsCredentials | undefined;
+}
+
+/**
+ * Opens the log and joins the cluster, as configured. Waits if NATS is not ready yet.
+ *
+ * @param vitals what the broker will tell the others about itself
+ */
+export async function openFoundation(
+  config: Config,
+  logger: Logger,
+  vitals: () => Vitals,
+): Promise<Foundation> {
+  await using open = new AsyncDisposableStack();
+  const id = `${config.service.name ?? hostname()}-${random.token(3)}`;
+  const version = config.service.version ?? packageVersion();
+  const spans = await openSpans(config, id, version, logger);
+  open.defer(() => spans?.close());
+  const credentials = config.data.log === 'jetstream' ? new NatsCredentials(config.nats) : undefined;
+  open.defer(() => credentials?.close());
+  const nats = { figures: new NatsFigures(), credentials };
+  const log = await patiently('the log', () => openLog(config, logger, nats), logger);
+  open.defer(() => log.close());
+  const joining = { id, version, level: LEVEL, vitals };
+  const meeting = await patiently('the cluster', () => meet(config, joining, logger, nats), logger);
+  open.defer(() => meeting.close());
+  const { taskTypes } = config.metrics;
+  const { taskBytes } = config.limits;
+  const traces = spans && new TaskTraces({ spans, clock, broker: id, taskTypes, taskBytes });
+  const closing = open.move();
+  return { id, version, log, meeting, nats, traces, close: () => closing.disposeAsync() };
+}
+
+/** Retries for a while: NATS servers that start together with the broker need time to elect a leader. */
+async function patiently<T>(what: string, open: () => Promise<T>, logger: Logger): Promise<T> {
+  const passed = stopwatch();
+  for (;;) {
+    try {
+      return await open();
+    } catch (error) {
+      const { code, message, field } = toHubError(error);
+      const patience = PATIENCE_MS[`${code} ${field ?? ''}`] ?? PATIENCE_MS[code] ?? 0;
+      if (passed() > patience) throw error;
+      logger.warn({ error: message }, `${what} can't be opened yet; trying again`);
+      await sleep(clock, AGAIN_MS);
+    }
+  }
+}
+
+async function openLog(
+  { data, nats, shards, service }: Config,
+  logger: Logger,
+  connecting: Connecting,
+): Promise<Log> {
+  const generation = randomUUID();
+  if (data.log === 'memory') return new MemoryLog({ clock, shards, generation });
+  if (data.log === 'jetstream') {
+    if (hasLog(data.dir)) {
+      logger.warn(
+        { folder: data.dir },
+        'a broker kept its tasks in this folder, and they are not here: `agenthub import` moves them; then delete the folder',
+      );
+    }
+    return await JetStreamLog.open({
+      ...nats,
+      ...connecting,
+      prefix: nats.streamPrefix,
+      clock,
+      logger,
+      shards,
+      name: `agenthub ${service.name ?? hostname()}`,
+      generation,
+    });
+  }
+  const storage = await DiskStorage.open(data.dir);
+  return FileLog.open({
+    storage,
+    clock,
+    logger,
+    shards,
+    generation,
+    sync: data.sync,
+    syncIntervalMs: data.syncIntervalMs,
+    segmentBytes: data.segmentBytes,
+    ...(data.maxBytes > 0 ? { maxBytes: data.maxBytes } : {}),
+  });
+}

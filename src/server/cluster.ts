@@ -1,0 +1,86 @@
+import type { Cluster, Vitals } from '../cluster/cluster.ts';
+import type { LinkListener } from '../cluster/link.ts';
+import { Links } from '../cluster/links.ts';
+import { BusPeers } from '../cluster/bus-peers.ts';
+import { LocalCluster } from '../cluster/local.ts';
+import { Membership } from '../cluster/membership.ts';
+import { NatsBus } from '../cluster/nats/bus.ts';
+import { NatsStore } from '../cluster/nats/store.ts';
+import type { Peers } from '../cluster/peers.ts';
+import type { Config } from '../config/schema.ts';
+import type { NatsAccess } from '../nats/connection.ts';
+import type { Logger } from '../std/logger.ts';
+import { systemClock as clock, systemRandom as random } from '../std/system.ts';
+
+/** The cluster of this broker, and its connections to others. A single broker has neither links nor peers. */
+export interface Meeting {
+  readonly cluster: Cluster;
+  readonly links?: (edge: LinkListener, owner: LinkListener) => Links;
+  readonly peers?: Peers;
+  /** Leaves the cluster, and closes the connections. */
+  close(): Promise<void>;
+}
+
+/** What a broker tells the cluster about itself. */
+export interface Joining {
+  readonly id: string;
+  readonly version: string;
+  readonly level: number;
+  readonly vitals: () => Vitals;
+}
+
+/**
+ * Joins the cluster of the configuration: over NATS if the log is there, otherwise a cluster of one.
+ *
+ * @throws HubError as `NatsBus.open` and `NatsStore.open` do.
+ */
+export async function meet(
+  config: Config,
+  joining: Joining,
+  logger: Logger,
+  connecting: Pick<NatsAccess, 'figures' | 'credentials'>,
+): Promise<Meeting> {
+  const { id, version, level, vitals } = joining;
+  const member = { id, version, level, address: config.cluster.address ?? '' };
+  if (config.data.log !== 'jetstream') {
+    const alone = { ...member, joinedAt: clock.now(), draining: false, pool: config.cluster.pool };
+    const cluster = new LocalCluster(alone, clock);
+    return { cluster, close: () => left(cluster) };
+  }
+  const { nats, shards } = config;
+  const { pulseMs, deadAfterMs, pool, poolShards } = config.cluster;
+  const access = { ...nats, ...connecting, prefix: nats.streamPrefix, name: `agenthub ${id}`, clock, logger };
+  const bus = await NatsBus.open(access);
+  try {
+    const store = await NatsStore.open({ ...access, pool });
+    const parts = { bus, clock, random, logger, self: id };
+    const cluster = new Membership({
+      ...parts,
+      store,
+      member,
+      shards,
+      vitals,
+      pool,
+      poolShards,
+      pulseMs,
+      deadAfterMs,
+    });
+    return {
+      cluster,
+      links: (edge, owner) => new Links(parts, { edge, owner }),
+      peers: new BusPeers(parts),
+      close: async () => {
+        await left(cluster);
+        await store.close();
+        await bus.close();
+      },
+    };
+  } catch (error) {
+    await bus.close();
+    throw error;
+  }
+}
+
+function left(cluster: Cluster): Promise<void> {
+  return new Promise((resolve) => cluster.stop(resolve));
+}

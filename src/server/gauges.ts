@@ -1,0 +1,132 @@
+import type { Broker } from '../broker/broker.ts';
+import type { Fill } from '../log/log.ts';
+import type { NatsFigures } from '../nats/metrics.ts';
+import type { GaugeName, GaugeSource, Readings } from '../obs/exposition.ts';
+import { OTHER } from '../obs/instruments.ts';
+import type { Clock } from '../std/clock.ts';
+import type { Census } from '../api/admin/mailbox-totals.ts';
+import { attached } from '../api/admin/mailbox-totals.ts';
+import type { BrokerStatus } from '../api/admin/status.ts';
+import type { Tenants } from '../api/quotas/namespace-quotas.ts';
+
+/** What {@link gauges} reads from. */
+export interface GaugeSources {
+  readonly broker: Broker;
+  readonly status: BrokerStatus;
+  readonly clock: Clock;
+  readonly tenants: Tenants;
+  /** How many namespaces get values of their own. */
+  readonly mostNamespaces: number;
+  readonly connections: () => number;
+  readonly memoryHighWaterBytes: number;
+  readonly nats: NatsFigures;
+  /** In seconds; no value without TLS. */
+  readonly certificateRemaining: () => Readings;
+}
+
+/** How long expensive counts are reused, in milliseconds, so that one scrape counts only once. */
+const TOGETHER_MS = 100;
+
+/** The source of each gauge. */
+export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeSource>> {
+  const { broker, status, clock, connections, memoryHighWaterBytes, nats, certificateRemaining } = sources;
+  const { tenants, mostNamespaces } = sources;
+  const { log, cluster, sessions } = broker;
+  const tasks = together(clock, () => status.tasks());
+  const ofTasks =
+    (what: keyof Census): GaugeSource =>
+    async () =>
+      (await tasks())[what];
+  const attachments = together(clock, () => attached(broker.owners, clock));
+  const ofShards = (read: (shard: number) => number): number[] =>
+    broker.owners.map(({ shard }) => read(shard));
+  const replication = (): { available: boolean; behind: number; lag: number }[] =>
+    broker.owners.flatMap(({ shard }) => log.replication?.(shard) ?? []);
+  const ofNamespaces = (what: 'agents' | 'queued' | 'queuedBytes'): Readings => {
+    const figures = tenants.figures();
+    const shown = figures.slice(0, mostNamespaces).map(([name, amount]) => [name, amount[what]] as const);
+    const rest = figures.slice(mostNamespaces);
+    return rest.length === 0 ? shown : [...shown, [OTHER, sum(rest.map(([, amount]) => amount[what]))]];
+  };
+  return {
+    certificateRemaining,
+    namespaceAgents: () => ofNamespaces('agents'),
+    namespaceQueued: () => ofNamespaces('queued'),
+    namespaceBytes: () => ofNamespaces('queuedBytes'),
+    activeAgents: () => status.activeAgents,
+    activeTasks: ofTasks('active'),
+    queuedTasks: ofTasks('queued'),
+    queuedBytes: ofTasks('queuedBytes'),
+    oldestTask: ofTasks('oldestSeconds'),
+    unservedTasks: ofTasks('unserved'),
+    unservedMailboxes: ofTasks('unservedMailboxes'),
+    oldestUnserved: ofTasks('oldestUnservedSeconds'),
+    oldestHeld: () => status.oldestHeld(),
+    deadLetters: ofTasks('deadLetters'),
+    mailboxes: ofTasks('mailboxes'),
+    workers: async () => (await attachments()).workers,
+    listeners: async () => (await attachments()).listeners,
+    credit: async () => {
+      const { usedCredit, freeCredit } = await attachments();
+      return [
+        ['used', usedCredit],
+        ['free', freeCredit],
+      ];
+    },
+    sessions: () => sessions.size,
+    connectedSessions: () => sessions.connected,
+    connections,
+    shardsOwned: () => broker.owners.length,
+    shardsComing: () => broker.shards.coming,
+    shardsUnowned: () => unowned(broker),
+    shardsTotal: () => broker.shards.count,
+    shardQueued: () => broker.owners.map(({ shard, state }) => [String(shard), state.tasks.count] as const),
+    shardArrivals: () => broker.owners.map(({ shard, arrivals }) => [String(shard), arrivals] as const),
+    members: () => cluster.members().length,
+    links: () => broker.openLinks,
+    logBytes: () => sum(ofShards((shard) => log.extent(shard).bytes)),
+    logRoom: () => log.room(),
+    logFill: () => Math.max(0, ...ofShards((shard) => fillOf(log.fill(shard)))),
+    logLag: () => sum(ofShards((shard) => log.lag?.(shard) ?? 0)),
+    memoryNeeded: () => broker.memory.needed,
+    memoryLimit: () => memoryHighWaterBytes,
+    natsConnected: () => nats.connected(),
+    natsDisconnects: () => nats.disconnects(),
+    natsRoundTrip: () => nats.roundTrips(),
+    natsSent: () => nats.sentBytes(),
+    natsReceived: () => nats.receivedBytes(),
+    natsSentMessages: () => nats.sentMessages(),
+    natsReceivedMessages: () => nats.receivedMessages(),
+    streamsUnavailable: () => replication().filter(({ available }) => !available).length,
+    replicasBehind: () => sum(replication().map(({ behind }) => behind)),
+    replicaLag: () => Math.max(0, ...replication().map(({ lag }) => lag)),
+    draining: () => (broker.phase === 'draining' ? 1 : 0),
+  };
+}
+
+/** The fill level of a log; 0 if it has no limit. */
+function fillOf({ taken, limit }: Fill): number {
+  return taken / Math.max(1, limit);
+}
+
+function unowned(broker: Broker): number {
+  let count = 0;
+  for (let shard = 0; shard < broker.shards.count; shard++) {
+    if (!broker.shards.owner(shard) && !broker.cluster.claim(shard)) count++;
+  }
+  return count;
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
+
+/** Caches the result of `count` for {@link TOGETHER_MS}. */
+function together<T>(clock: Clock, count: () => T): () => T {
+  let last: { readonly at: number; readonly counted: T } | undefined;
+  return () => {
+    const now = clock.now();
+    if (last === undefined || Math.abs(now - last.at) >= TOGETHER_MS) last = { at: now, counted: count() };
+    return last.counted;
+  };
+}

@@ -1,0 +1,92 @@
+import type { Config } from '../config/schema.ts';
+import type { Door } from '../auth/access-control.ts';
+import type { HttpParts, HttpSubject } from '../transport/http/server.ts';
+import { HttpEdge } from '../transport/http/server.ts';
+import type { TlsSource } from '../transport/tls/reloader.ts';
+import { CertificateWatch } from '../transport/tls/reloader.ts';
+import type { Metrics } from '../obs/metrics.ts';
+import type { Logger, LogThreshold } from '../std/logger.ts';
+import { connectionsWithin, systemClock, systemRandom } from '../std/system.ts';
+
+/** What the HTTP ports need. */
+export interface HttpPortsParts {
+  readonly subject: HttpSubject;
+  readonly logger: Logger;
+  readonly door: Door;
+  readonly tls: TlsSource | undefined;
+  readonly threshold: LogThreshold;
+}
+
+/** The open HTTP ports. */
+export interface HttpPorts {
+  readonly ports: {
+    readonly httpPort: number;
+    /** Port for everything except health, if it is a separate one. */
+    readonly privateHttpPort?: number;
+  };
+  close(): Promise<void>;
+}
+
+/**
+ * Opens the configured HTTP port, or both.
+ *
+ * @throws HubError `conflict` if an address is not available.
+ */
+export async function openHttp(config: Config, given: HttpPortsParts): Promise<HttpPorts> {
+  const { subject, logger, door, tls, threshold } = given;
+  const parts: HttpParts = {
+    ...subject,
+    clock: systemClock,
+    logger,
+    door,
+    publicMetrics: config.metrics.public,
+    threshold,
+    newId: () => systemRandom.token(8),
+  };
+  const { privatePort, privateHost } = config.http;
+  const options = {
+    ...config.http,
+    tls,
+    maxConnections: connectionsWithin(1 / 8, config.http.maxConnections),
+  };
+  const http = new HttpEdge(parts, { ...options, publicOnly: privatePort !== undefined });
+  const inside =
+    privatePort === undefined
+      ? undefined
+      : new HttpEdge(parts, {
+          ...options,
+          key: 'http.privatePort',
+          host: privateHost,
+          port: privatePort,
+        });
+  const httpPort = await http.listen();
+  const privateHttpPort = await inside?.listen().catch(async (error: unknown) => {
+    await http.close();
+    throw error;
+  });
+  return {
+    ports: { httpPort, ...(privateHttpPort === undefined ? {} : { privateHttpPort }) },
+    close: async () => {
+      await http.close();
+      await inside?.close();
+    },
+  };
+}
+
+/** Watches the certificate of both ports, if the configuration names one. */
+export function watchCertificates(
+  config: Config,
+  logger: Logger,
+  metrics: Metrics,
+): CertificateWatch | undefined {
+  const { certFile, keyFile, clientCaFile, clientCertificates, reloadMs } = config.tls;
+  if (certFile === undefined || keyFile === undefined) return undefined;
+  return new CertificateWatch({
+    files: { certFile, keyFile, clientCaFile },
+    clientCertificates,
+    reloadMs,
+    clock: systemClock,
+    logger,
+    counted: (result) => metrics.tlsReloads.of(result).add(),
+  });
+}

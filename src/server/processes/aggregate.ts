@@ -1,0 +1,88 @@
+import type { Health, HealthCheck } from '../../api/admin/health.ts';
+import type { DrainStatus } from '../../transport/http/server.ts';
+import type { Capacity } from '../../wire/documents/capacity.ts';
+
+/** The answer of each worker, by number. */
+export type Said<T> = readonly (readonly [index: number, said: T])[];
+
+/** The health of a worker, or why it did not answer. */
+export type WorkerHealth =
+  | { readonly state: 'ready'; readonly health: Health }
+  /** It does not serve, and is being restarted. */
+  | { readonly state: 'away'; readonly message: string }
+  /** It serves, but does not answer. */
+  | { readonly state: 'mute' };
+
+/**
+ * Combines the load of all workers into that of one broker: sums where they make sense, otherwise the highest value.
+ * Shards name their worker. There must be at least one answer.
+ */
+export function togetherCapacity(broker: string, workers: number, said: Said<Capacity>): Capacity {
+  const documents = said.map(([, document]) => document);
+  const sum = (of: (document: Capacity) => number): number =>
+    documents.reduce((total, document) => total + of(document), 0);
+  const most = (of: (document: Capacity) => number): number => Math.max(...documents.map(of));
+  // Only reported if all workers have answered, with the same user.
+  const users = new Set(documents.map(({ natsUser }) => natsUser));
+  const natsUser = users.size === 1 && said.length === workers ? documents[0]?.natsUser : undefined;
+  return {
+    broker,
+    version: documents[0]?.version ?? '',
+    time: most(({ time }) => time),
+    workers,
+    activeAgents: sum(({ activeAgents }) => activeAgents),
+    activeTasks: sum(({ activeTasks }) => activeTasks),
+    tasksPerSecond: sum(({ tasksPerSecond }) => tasksPerSecond),
+    resultsPerSecond: sum(({ resultsPerSecond }) => resultsPerSecond),
+    progressPerSecond: sum(({ progressPerSecond }) => progressPerSecond),
+    messagesPerSecond: sum(({ messagesPerSecond }) => messagesPerSecond),
+    cpu: sum(({ cpu }) => cpu),
+    memory: sum(({ memory }) => memory),
+    memoryHighWater: sum(({ memoryHighWater }) => memoryHighWater),
+    eventLoopUtilization: most(({ eventLoopUtilization }) => eventLoopUtilization),
+    openConnections: sum(({ openConnections }) => openConnections),
+    backlog: sum(({ backlog }) => backlog),
+    oldestTaskAgeSeconds: most(({ oldestTaskAgeSeconds }) => oldestTaskAgeSeconds),
+    draining: documents.some(({ draining }) => draining),
+    loadScore: most(({ loadScore }) => loadScore),
+    ...(natsUser === undefined ? {} : { natsUser }),
+    shards: said.flatMap(([worker, { shards }]) => shards.map((shard) => ({ ...shard, worker }))),
+  };
+}
+
+/** Combines the progress of a drain. Workers that have ended have nothing left. */
+export function togetherDrain(draining: boolean, statuses: readonly DrainStatus[]): DrainStatus {
+  const sum = (of: (status: DrainStatus) => number): number =>
+    statuses.reduce((total, status) => total + of(status), 0);
+  const left = {
+    shards: sum(({ shards }) => shards),
+    sessions: sum(({ sessions }) => sessions),
+    activeTasks: sum(({ activeTasks }) => activeTasks),
+  };
+  if (!draining) return { state: 'serving', ...left };
+  const drained = statuses.every(({ state }) => state === 'drained');
+  return { state: drained ? 'drained' : 'draining', ...left };
+}
+
+/**
+ * Combines the health of all workers, which must all be live and ready. A worker that is being restarted only affects
+ * readiness, because restarting the others would not help it.
+ */
+export function togetherHealth(
+  whole: { readonly version: string; readonly uptimeMs: number; readonly now: number },
+  said: Said<WorkerHealth>,
+): Health {
+  const { now, version, uptimeMs } = whole;
+  const checks = said.flatMap(([index, worker]): HealthCheck[] => {
+    const named = (check: string): string => `${check} of worker ${index}`;
+    const bad = { checkedAt: now, durationMs: 0, healthy: false } as const;
+    if (worker.state === 'ready') {
+      return worker.health.checks.map((check) => ({ ...check, name: named(check.name) }));
+    }
+    if (worker.state === 'mute') {
+      return [{ ...bad, name: named('broker'), concerns: 'life', message: 'does not answer' }];
+    }
+    return [{ ...bad, name: named('accepting'), concerns: 'readiness', message: worker.message }];
+  });
+  return { version, uptimeMs, checks };
+}

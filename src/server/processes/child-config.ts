@@ -1,0 +1,41 @@
+import { hostname } from 'node:os';
+import type { Config } from '../../config/schema.ts';
+import { portOf } from '../../config/schema.ts';
+
+/** The part of one worker. */
+export interface Share {
+  readonly config: Config;
+  /** The port at which clients reach this particular worker; undefined if they are never directed to it. */
+  readonly ownPort: number | undefined;
+}
+
+/** The common name of all workers: for `pod-0`, they are `pod-0.w1`, `pod-0.w2` and so on. */
+export function nameOf({ service }: Config): string {
+  return service.name ?? hostname();
+}
+
+/**
+ * Derives the configuration of worker `index`, from 1: a broker with its own name and address. Memory limits of the
+ * process are divided among the workers; all other limits apply to each of them.
+ */
+export function shareOf(config: Config, index: number): Share {
+  const { workers, service, limits, grpc, cluster } = config;
+  const { address } = cluster;
+  const part = (bytes: number): number => Math.floor(bytes / workers);
+  return {
+    config: {
+      ...config,
+      workers: 1,
+      service: { ...service, name: `${nameOf(config)}.w${index}` },
+      limits: { ...limits, memoryHighWaterBytes: part(limits.memoryHighWaterBytes) },
+      grpc: { ...grpc, maxBufferBytes: part(grpc.maxBufferBytes) },
+      cluster: { ...cluster, ...(address === undefined ? {} : { address: beside(address, index) }) },
+    },
+    ownPort: address === undefined ? undefined : grpc.port + index,
+  };
+}
+
+function beside(address: string, index: number): string {
+  const port = portOf(address) ?? 0;
+  return `${address.slice(0, address.lastIndexOf(':'))}:${port + index}`;
+}

@@ -1,0 +1,116 @@
+/** The entry point of a worker process, started by the primary process only. */
+import { createLogger } from '../logger.ts';
+import type { PlacementRules } from '../../core/placement/rules.ts';
+import type { BrokerProcess } from '../server.ts';
+import { startBroker } from '../server.ts';
+import type { HttpSubject } from '../../transport/http/server.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
+import { tuneV8 } from '../../std/system.ts';
+import type { Logger, LogThreshold } from '../../std/logger.ts';
+import type { Answers, FromWorker, Question, Start, ToWorker } from './messages.ts';
+import { faultOf } from './messages.ts';
+import { nameOf, shareOf } from './child-config.ts';
+
+const threshold: LogThreshold = { level: 'info' };
+let logger: Logger | undefined;
+let broker: BrokerProcess | undefined;
+let stopping = false;
+
+tuneV8();
+// A terminal sends these to all processes; the primary decides what to do.
+process.on('SIGINT', () => {});
+process.on('SIGHUP', () => {});
+process.on('SIGTERM', () => void stop());
+process.on('message', (message: ToWorker) => {
+  switch (message.kind) {
+    case 'start':
+      return void start(message);
+    case 'ask':
+      return void answer(message.id, message.question, message.rules);
+    case 'logLevel':
+      threshold.level = message.level;
+      return;
+    case 'stop':
+      return void stop();
+  }
+});
+
+async function start({ index, config, level }: Start): Promise<void> {
+  process.title = `agenthub worker ${index}`;
+  threshold.level = level;
+  logger = createLogger(config, process.stderr, threshold).child({ worker: index });
+  const { config: share, ownPort } = shareOf(config, index);
+  try {
+    broker = await startBroker(share, logger, {
+      ownPort,
+      drains: (draining) => tell({ kind: 'drains', draining }),
+      isBeside: (other) => other.startsWith(`${nameOf(config)}.w`),
+    });
+  } catch (error) {
+    return fail(toHubError(error));
+  }
+  const { grpcPort, failed } = broker;
+  const { id, log } = broker.broker;
+  logger.info(
+    { broker: id, pid: process.pid, grpcPort, ownPort, durability: log.durability },
+    'the worker is ready',
+  );
+  tell({ kind: 'ready', broker: id, grpcPort, durability: log.durability });
+  fail(await failed);
+}
+
+/** Ends this process. The primary reports the error, as that of the command or of this worker. */
+function fail(error: HubError): void {
+  process.exitCode = 1;
+  const end = (): never => process.exit(1);
+  if (process.send === undefined) end();
+  else
+    process.send({ kind: 'failed', error: faultOf(error) } satisfies FromWorker, undefined, undefined, end);
+}
+
+async function stop(): Promise<void> {
+  if (stopping) return;
+  stopping = true;
+  await broker?.stop();
+  logger?.info({ broker: broker?.broker.id }, 'the worker has stopped');
+  process.exit(0);
+}
+
+async function answer(id: number, question: Question, rules: PlacementRules | undefined): Promise<void> {
+  try {
+    if (broker === undefined) throw new HubError('unavailable', 'this worker does not serve yet');
+    tell({ kind: 'answer', id, value: await answersOf(broker.subject, rules)[question]() });
+  } catch (error) {
+    tell({ kind: 'refusal', id, error: faultOf(toHubError(error)) });
+  }
+}
+
+function answersOf(
+  { health, metrics, capacity, drain, placement }: HttpSubject,
+  rules: PlacementRules | undefined,
+): { readonly [Q in Question]: () => Answers[Q] | Promise<Answers[Q]> } {
+  return {
+    health,
+    metrics: () => metrics.text(),
+    capacity,
+    drainStatus: () => drain.status(),
+    drain: async () => {
+      await drain.start();
+      return drain.status();
+    },
+    undrain: async () => {
+      await drain.cancel();
+      return drain.status();
+    },
+    placement: () => placement.read(),
+    place: () => {
+      if (rules === undefined) throw new HubError('internal', 'there are no rules to place by');
+      return placement.change(rules);
+    },
+  };
+}
+
+/** Sends a message to the primary. If that is gone, this process ends, too. */
+function tell(message: FromWorker): void {
+  if (process.connected) process.send?.(message, undefined, undefined, () => {});
+}

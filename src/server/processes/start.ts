@@ -1,0 +1,164 @@
+import type { Config } from '../../config/schema.ts';
+import { accessWarnings } from '../../auth/warnings.ts';
+import type { HttpSubject } from '../../transport/http/server.ts';
+import { openEntrance } from '../auth.ts';
+import type { HttpPorts } from '../http.ts';
+import { openHttp, watchCertificates } from '../http.ts';
+import { Exposition } from '../../obs/exposition.ts';
+import { labelled } from '../../obs/merge-expositions.ts';
+import { Metrics } from '../../obs/metrics.ts';
+import { NodeProcess } from '../../obs/process.ts';
+import { HubError } from '../../std/errors.ts';
+import type { Logger, LogLevel, LogThreshold } from '../../std/logger.ts';
+import { systemClock as clock, systemRandom as random } from '../../std/system.ts';
+import { forks } from './fork.ts';
+import type { Ready } from './messages.ts';
+import { nameOf } from './child-config.ts';
+import { Supervisor } from './supervisor.ts';
+import { togetherCapacity, togetherDrain, togetherHealth } from './aggregate.ts';
+import type { WorkerHealth } from './aggregate.ts';
+
+/** Several brokers that look like one from outside. */
+export interface Workers {
+  /** Their common id. */
+  readonly id: string;
+  readonly grpcPort: number;
+  readonly httpPort: number;
+  readonly durability: string;
+  /** Stops all of them gracefully. */
+  stop(): Promise<void>;
+}
+
+/** The `worker` label for metrics of this process; workers count from 1. */
+const PRIMARY = '0';
+
+/**
+ * Starts the configured number of brokers, each in its own process, behind shared ports. This process serves HTTP for
+ * all of them, and restarts those that end.
+ *
+ * @throws HubError of the first worker that can't start.
+ */
+export async function startWorkers(
+  config: Config,
+  logger: Logger,
+  threshold: LogThreshold,
+  version: string,
+): Promise<Workers> {
+  const id = `${nameOf(config)}-${random.token(3)}`;
+  const metrics = new Metrics({ clock, taskTypes: config.metrics.taskTypes });
+  const entrance = openEntrance(config, { clock, logger, metrics });
+  const tls = watchCertificates(config, logger, metrics);
+  const probe = new NodeProcess(clock);
+  const supervisor = new Supervisor({
+    config,
+    spawn: forks(),
+    clock,
+    random,
+    logger,
+    threshold,
+    restarted: () => metrics.workerRestarts.add(),
+  });
+  const since = clock.now();
+  const subject = subjectOf(supervisor, {
+    id,
+    since,
+    version: config.service.version ?? version,
+    workers: config.workers,
+    own: Exposition.withoutBroker(metrics, probe),
+  });
+  const shared: LogThreshold = {
+    get level(): LogLevel {
+      return threshold.level;
+    },
+    set level(level) {
+      threshold.level = level;
+      supervisor.setLevel(level);
+    },
+  };
+  const close = (): void => {
+    tls?.stop();
+    entrance.close();
+    probe.close();
+  };
+  const open = async (): Promise<readonly [Ready, HttpPorts]> => {
+    const [first] = await supervisor.start();
+    return [first!, await openHttp(config, { subject, logger, door: entrance.door, tls, threshold: shared })];
+  };
+  const [{ grpcPort, durability }, http] = await open().catch(async (error: unknown) => {
+    await supervisor.stop();
+    close();
+    throw error;
+  });
+  tls?.start();
+  for (const warning of accessWarnings(config)) logger.warn({}, warning);
+  const ports = { grpcPort, ...http.ports };
+  logger.info({ broker: id, workers: config.workers, ...ports, durability }, 'all workers are ready');
+  const stop = async (): Promise<void> => {
+    await supervisor.stop();
+    await http.close();
+    close();
+    logger.info({ broker: id }, 'all workers have stopped');
+  };
+  return { id, ...ports, durability, stop };
+}
+
+interface Whole {
+  readonly id: string;
+  readonly since: number;
+  readonly version: string;
+  readonly workers: number;
+  /** Metrics of this process. */
+  readonly own: Exposition;
+}
+
+function subjectOf(supervisor: Supervisor, { id, since, version, workers, own }: Whole): HttpSubject {
+  return {
+    health: async () => {
+      const said = await Promise.all(
+        supervisor.states.map(
+          async ([index, state]) => [index, await healthOf(supervisor, index, state)] as const,
+        ),
+      );
+      const now = clock.now();
+      return togetherHealth({ version, uptimeMs: now - since, now }, said);
+    },
+    metrics: {
+      contentType: own.contentType,
+      text: async () => {
+        const said = await supervisor.askThose('metrics');
+        const parts = said.map(([index, text]) => [String(index), text] as const);
+        return labelled('worker', [...parts, [PRIMARY, await own.text()]]);
+      },
+    },
+    capacity: async () => {
+      const said = await supervisor.askAll('capacity');
+      if (said.length === 0) throw new HubError('unavailable', 'no worker serves now; try again');
+      return togetherCapacity(id, workers, said);
+    },
+    drain: {
+      status: async () => {
+        const said = await supervisor.askAll('drainStatus');
+        return togetherDrain(
+          supervisor.draining,
+          said.map(([, status]) => status),
+        );
+      },
+      start: () => supervisor.drain(true),
+      cancel: () => supervisor.drain(false),
+    },
+    placement: {
+      read: () => supervisor.ask(supervisor.any(), 'placement'),
+      change: (rules) => supervisor.ask(supervisor.any(), 'place', rules),
+    },
+  };
+}
+
+async function healthOf(supervisor: Supervisor, index: number, state: string): Promise<WorkerHealth> {
+  if (state !== 'ready') return { state: 'away', message: state };
+  try {
+    return { state: 'ready', health: await supervisor.ask(index, 'health') };
+  } catch {
+    const [, now] = supervisor.states[index - 1]!;
+    return now === 'ready' ? { state: 'mute' } : { state: 'away', message: now };
+  }
+}

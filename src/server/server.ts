@@ -1,0 +1,304 @@
+import { Broker } from '../broker/broker.ts';
+import { Helm } from '../broker/session-balancer.ts';
+import type { Config } from '../config/schema.ts';
+import { accessWarnings } from '../auth/warnings.ts';
+import { logFaults } from '../obs/internal-errors.ts';
+import type { HttpSubject } from '../transport/http/server.ts';
+import { changePlacement, placementOf } from '../api/admin/placement.ts';
+import type { GrpcEdge } from '../transport/grpc/server.ts';
+import { BrokerStatus } from '../api/admin/status.ts';
+import { Tenants } from '../api/quotas/namespace-quotas.ts';
+import type { LiveThrottles } from './throttles.ts';
+import { openThrottles } from './throttles.ts';
+import type { CertificateWatch } from '../transport/tls/reloader.ts';
+import type { Entrance } from './auth.ts';
+import { openEntrance } from './auth.ts';
+import type { Foundation } from './backend.ts';
+import { openFoundation } from './backend.ts';
+import { gauges } from './gauges.ts';
+import type { Sharing } from './grpc.ts';
+import { createGrpc } from './grpc.ts';
+import { openHttp, watchCertificates } from './http.ts';
+import { Exposition } from '../obs/exposition.ts';
+import { Metrics } from '../obs/metrics.ts';
+import { NodeProcess } from '../obs/process.ts';
+import { RecentLatencies } from '../obs/sliding-histogram.ts';
+import type { Timer } from '../std/clock.ts';
+import { sleep } from '../std/clock.ts';
+import type { HubError } from '../std/errors.ts';
+import type { Logger, LogThreshold } from '../std/logger.ts';
+import { stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
+
+/** Interval between the records of busy owners, in milliseconds. */
+const TICK_MS = 2;
+/** How often to check for silent sessions and note latencies, in milliseconds at most. */
+const ROUND_MS = 3000;
+/** How often a stopping broker checks whether its leases are settled, in milliseconds. */
+const STOP_CHECK_MS = 20;
+/**
+ * How long a stopping broker waits for the next of its leases to be settled, in milliseconds. Handlers that take longer go
+ * on without it; those that wait for other agents would wait in vain, as it delivers nothing any more.
+ */
+const SETTLING_MS = 3_000;
+/** A broker with this many agents, or this many tasks per second, counts as full. */
+const FULL_AGENTS = 100_000;
+const FULL_TASKS_PER_SECOND = 250_000;
+
+/** A broker that runs in this process. */
+export interface Embedded {
+  readonly grpcPort: number;
+  readonly httpPort: number;
+  /** Port for everything except health, if it is a separate one. */
+  readonly privateHttpPort?: number;
+  readonly broker: Broker;
+  /** Resolves with an error if the broker can't go on. */
+  readonly failed: Promise<HubError>;
+  /**
+   * Stops gracefully: accepts nothing new, tells sessions to go, waits while they settle their leases (at most
+   * `stop.deadlineMs`), and writes out the log.
+   */
+  stop(): Promise<void>;
+}
+
+/** A broker without HTTP ports. */
+export interface BrokerProcess extends Omit<Embedded, 'httpPort' | 'privateHttpPort'> {
+  /** What HTTP ports can serve. */
+  readonly subject: HttpSubject;
+  /** Authentication and authorization. */
+  readonly entrance: Entrance;
+  readonly tls: CertificateWatch | undefined;
+}
+
+/** Starts a broker with its gRPC and HTTP ports. @param threshold log level, which can be changed over HTTP */
+export async function startEmbedded(
+  config: Config,
+  logger: Logger,
+  threshold: LogThreshold = { level: config.log.level },
+): Promise<Embedded> {
+  const process = await startBroker(config, logger);
+  const { subject, entrance, tls, broker, grpcPort, failed } = process;
+  const http = await openHttp(config, { subject, logger, door: entrance.door, tls, threshold }).catch(
+    async (error: unknown) => {
+      await process.stop();
+      throw error;
+    },
+  );
+  for (const warning of accessWarnings(config)) logger.warn({}, warning);
+  const ports = { grpcPort, ...http.ports };
+  logger.info({ broker: broker.id, ...ports, durability: broker.log.durability }, 'the broker is ready');
+  const stop = async (): Promise<void> => {
+    await process.stop();
+    await http.close();
+    logger.info({ broker: broker.id }, 'the broker has stopped');
+  };
+  return { ...ports, broker, failed, stop };
+}
+
+/** Starts a broker and its gRPC port. */
+export async function startBroker(
+  wanted: Config,
+  logger: Logger,
+  sharing: Sharing = {},
+): Promise<BrokerProcess> {
+  const config = fitted(wanted);
+  // What is open is closed in reverse order: now if the broker can't start, otherwise when it stops.
+  await using open = new AsyncDisposableStack();
+  open.defer(logFaults(clock, logger));
+  const { taskTypes, namespaces: mostNamespaces } = config.metrics;
+  const metrics = new Metrics({ clock, taskTypes, namespaces: mostNamespaces });
+  const throttles = openThrottles(config.delivery, { clock, logger, metrics });
+  open.defer(() => throttles.close());
+  const entrance = openEntrance(config, { clock, logger, metrics });
+  open.defer(() => entrance.close());
+  const tls = watchCertificates(config, logger, metrics);
+  open.defer(() => tls?.stop());
+  const probe = new NodeProcess(clock);
+  open.defer(() => probe.close());
+  const foundation = await openFoundation(config, logger, () => ({
+    ...broker.occupancy.vitals(),
+    ...status.load(),
+    ...tenants.vitals(),
+  }));
+  open.defer(() => foundation.close());
+
+  const { promise: failed, resolve: fail } = Promise.withResolvers<HubError>();
+  const broker = createBroker(config, { foundation, metrics, throttles, entrance, probe, logger, fail });
+  open.defer(() => broker.stop());
+  const { door, namespaces } = entrance;
+  const tenants = new Tenants({ broker, clock, namespaces, expected: () => door.divided });
+  const { version, nats } = foundation;
+  const status = new BrokerStatus({
+    broker,
+    process: probe,
+    clock,
+    connections: () => grpc.connections,
+    version,
+    natsUser: () => nats.credentials?.identity,
+    full: {
+      agents: FULL_AGENTS,
+      tasksPerSecond: FULL_TASKS_PER_SECOND,
+      memoryBytes: config.limits.memoryHighWaterBytes,
+    },
+    drainMs: config.stop.deadlineMs,
+  });
+  const latencies = new RecentLatencies(clock, metrics);
+  const parts = { broker, version, status, tenants, latencies, door, logger, tls };
+  const grpc = createGrpc(config, parts, sharing);
+
+  // Only now, because other brokers may call its services as soon as it serves.
+  await new Promise<void>((resolve, reject) => {
+    void failed.then(reject);
+    broker.start(resolve);
+  });
+  const rounds = makeRounds(config, broker, latencies);
+  tls?.start();
+  nats.credentials?.watch(clock, logger);
+  // It is a member of its cluster by now: without leaving, others would wait for its shards.
+  open.defer(() => retire(broker, grpc, rounds, config.stop.deadlineMs));
+  const grpcPort = await grpc.listen();
+
+  const exposition = new Exposition(metrics, probe);
+  exposition.watch(
+    gauges({
+      broker,
+      status,
+      clock,
+      tenants,
+      mostNamespaces,
+      connections: () => grpc.connections,
+      memoryHighWaterBytes: config.limits.memoryHighWaterBytes,
+      nats: nats.figures,
+      certificateRemaining: () => tls?.remainingSeconds ?? [],
+    }),
+  );
+  const closing = open.move();
+  return {
+    grpcPort,
+    broker,
+    failed,
+    subject: subjectOf(broker, status, exposition),
+    entrance,
+    tls,
+    stop: () => closing.disposeAsync(),
+  };
+}
+
+/**
+ * No larger tasks than the log surely takes when it is empty. It would refuse them as if it were full, and clients would
+ * try again for ever. A quarter, because it can't yet free what was written last.
+ */
+function fitted(config: Config): Config {
+  const { data, nats, limits } = config;
+  const logBytes = { memory: 0, file: data.maxBytes, jetstream: nats.maxBytesPerShard }[data.log] || Infinity;
+  const taskBytes = Math.min(limits.taskBytes, Math.floor(logBytes / 4));
+  return { ...config, limits: { ...limits, taskBytes } };
+}
+
+/** What {@link createBroker} needs besides the configuration. */
+interface BrokerParts {
+  readonly foundation: Foundation;
+  readonly metrics: Metrics;
+  readonly throttles: LiveThrottles;
+  readonly entrance: Entrance;
+  readonly probe: NodeProcess;
+  readonly logger: Logger;
+  readonly fail: (error: HubError) => void;
+}
+
+function createBroker(config: Config, parts: BrokerParts): Broker {
+  const { foundation, metrics, throttles, entrance, probe, logger, fail } = parts;
+  const { log, meeting, traces } = foundation;
+  const broker = new Broker({
+    cluster: meeting.cluster,
+    links: meeting.links,
+    peers: meeting.peers,
+    log,
+    clock,
+    random,
+    logger,
+    metrics,
+    memory: () => probe.memoryInUse(),
+    collect: () => probe.collect(),
+    limits: config.limits,
+    delivery: config.delivery,
+    throttles: throttles.current,
+    retention: config.retention,
+    graceMs: config.session.graceMs,
+    traces,
+    tickMs: TICK_MS,
+    weightOf: (namespace) => entrance.namespaces().termsOf(namespace).weight,
+    failed: fail,
+  });
+  throttles.watch(() => broker.redispatch());
+  entrance.watch(() => {
+    for (const session of broker.sessions.values()) session.rejudge();
+  });
+  return broker;
+}
+
+/** What the HTTP ports serve. */
+function subjectOf(broker: Broker, status: BrokerStatus, metrics: Exposition): HttpSubject {
+  return {
+    health: () => status.health(),
+    metrics,
+    capacity: async () => status.capacity(await status.tasks()),
+    drain: status.drain,
+    placement: {
+      read: () => placementOf(broker),
+      change: (rules) => changePlacement(broker, rules),
+    },
+  };
+}
+
+/**
+ * Regularly notes latencies, closes silent sessions, and sends others to the brokers that serve them best. Returns a
+ * function that ends this.
+ */
+function makeRounds(
+  { cluster, session: { heartbeatMs } }: Config,
+  broker: Broker,
+  latencies: RecentLatencies,
+): () => void {
+  const helm = new Helm({ broker, clock, random, mode: cluster.sessions });
+  let next: Timer;
+  const round = (): void => {
+    latencies.note();
+    next = clock.after(Math.min(ROUND_MS, heartbeatMs), () => {
+      const now = clock.now();
+      for (const session of broker.sessions.values()) session.checkAlive(now);
+      helm.look();
+      round();
+    });
+  };
+  round();
+  return () => next.cancel();
+}
+
+/**
+ * Lets sessions settle what they hold, as long as they do, and other brokers take over the shards, until all is done or
+ * `deadlineMs` have passed. Then closes all connections.
+ */
+async function retire(
+  broker: Broker,
+  grpc: GrpcEdge,
+  endRounds: () => void,
+  deadlineMs: number,
+): Promise<void> {
+  const passed = stopwatch();
+  const left = (): number => deadlineMs - passed();
+  broker.evacuate('the broker is stopping', deadlineMs);
+  let leases = broker.leases();
+  let settledAt = passed();
+  const working = (): boolean => {
+    const before = leases;
+    leases = broker.leases();
+    if (leases < before) settledAt = passed();
+    return leases > 0 && broker.sessions.connected > 0 && passed() - settledAt < SETTLING_MS;
+  };
+  while ((broker.shardsToHandOver > 0 || working() || !broker.settled) && left() > 0)
+    await sleep(clock, STOP_CHECK_MS);
+  endRounds();
+  // Sessions keep their other leases, and resume at another broker, or at this one when it is back.
+  for (const session of broker.sessions.values()) session.close();
+  await grpc.close(Math.max(100, Math.min(1000, left())));
+}

@@ -1,0 +1,69 @@
+import type { ThrottleSetting } from '../config/throttle.ts';
+import { parseThrottle, throttles } from '../config/throttle.ts';
+import { advice } from '../config/kinds.ts';
+import { contentLines } from '../config/lines.ts';
+import { Throttles } from '../core/throttles.ts';
+import { HubError } from '../std/errors.ts';
+import type { LiveFileParts } from '../config/watched-file.ts';
+import { LiveFile } from '../config/watched-file.ts';
+
+/** The sources of throttles. */
+export interface ThrottleSources {
+  readonly throttles: readonly ThrottleSetting[];
+  readonly throttlesFile?: string | undefined;
+}
+
+/** The throttles that are in force. */
+export interface LiveThrottles {
+  /** Returns a new object after each change. */
+  readonly current: () => Throttles;
+  /** Calls `changed` after each change. */
+  watch(changed: () => void): void;
+  /** Stops checking the file. */
+  close(): void;
+}
+
+/**
+ * Opens the throttles from the configuration and from its throttles file, which is read again when it changes.
+ *
+ * @throws HubError `invalid` if the file can't be read or is not accepted.
+ */
+export function openThrottles(
+  { throttles, throttlesFile: path }: ThrottleSources,
+  parts: LiveFileParts,
+): LiveThrottles {
+  if (path === undefined) {
+    const all = new Throttles(throttles);
+    return { current: () => all, watch: () => {}, close: () => {} };
+  }
+  let changed = (): void => {};
+  const what = `delivery.throttlesFile: the file ${path}`;
+  const file = new LiveFile({
+    path,
+    what,
+    ...parts,
+    read: (text) => new Throttles([...throttles, ...readThrottles(text, what)]),
+    changed: (error) => {
+      if (!error) changed();
+    },
+  });
+  return {
+    current: () => file.value,
+    watch: (listener) => {
+      changed = listener;
+    },
+    close: () => file.close(),
+  };
+}
+
+/** Reads the throttles from the text of a file, one per line. `#` begins a comment. */
+function readThrottles(text: string, what: string): ThrottleSetting[] {
+  return contentLines(text).map(({ number, content }) => {
+    const throttle = parseThrottle(content);
+    if (throttle) return throttle;
+    throw new HubError(
+      'invalid',
+      `${what}, line ${number}: ${content} is not accepted; ${advice(throttles)}`,
+    );
+  });
+}

@@ -1,0 +1,185 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { createSecureContext } from 'node:tls';
+import type { SecureContextOptions } from 'node:tls';
+import { HubError, toHubError } from '../../std/errors.ts';
+import { pemIn } from '../../std/text.ts';
+
+/** The paths of the PEM files. */
+export interface TlsFiles {
+  readonly certFile: string;
+  readonly keyFile: string;
+  readonly clientCaFile?: string | undefined;
+}
+
+/** The contents of the files, or the errors that occurred while reading them. */
+export interface TlsContents {
+  readonly cert: Buffer | Error;
+  readonly key: Buffer | Error;
+  readonly clientCa: Buffer | Error | null;
+}
+
+/** The checked PEM files that a server needs for TLS. */
+export interface TlsMaterial {
+  /** The certificate, followed by the intermediate ones. */
+  readonly cert: Buffer;
+  readonly key: Buffer;
+  /** The authorities that sign client certificates. Null if clients don't present any. */
+  readonly clientCa: Buffer | null;
+  /** When the first certificate of the chain to expire does so, in milliseconds since the Unix epoch. */
+  readonly expiresAt: number;
+}
+
+/**
+ * Only suites with forward secrecy and authenticated encryption for TLS 1.2. Those of TLS 1.3 all have both. See
+ * https://wiki.mozilla.org/Security/Server_Side_TLS, "intermediate".
+ */
+const CIPHERS = [
+  'TLS_AES_128_GCM_SHA256',
+  'TLS_AES_256_GCM_SHA384',
+  'TLS_CHACHA20_POLY1305_SHA256',
+  'ECDHE-ECDSA-AES128-GCM-SHA256',
+  'ECDHE-RSA-AES128-GCM-SHA256',
+  'ECDHE-ECDSA-AES256-GCM-SHA384',
+  'ECDHE-RSA-AES256-GCM-SHA384',
+  'ECDHE-ECDSA-CHACHA20-POLY1305',
+  'ECDHE-RSA-CHACHA20-POLY1305',
+].join(':');
+
+/** The TLS options of a server: TLS 1.2 or later. */
+export function secureContext({ cert, key, clientCa }: TlsMaterial): SecureContextOptions {
+  return { cert, key, ...(clientCa ? { ca: clientCa } : {}), minVersion: 'TLSv1.2', ciphers: CIPHERS };
+}
+
+/** Reads the files without checking their contents. */
+export function readTlsFiles({ certFile, keyFile, clientCaFile }: TlsFiles): TlsContents {
+  return {
+    cert: read(certFile),
+    key: read(keyFile),
+    clientCa: clientCaFile === undefined ? null : read(clientCaFile),
+  };
+}
+
+/**
+ * Checks that a server can use the files at the time `now`, and returns their contents.
+ *
+ * @throws HubError `invalid`, naming the configuration key and the file, if a file can't be read, is not PEM, has
+ *   expired, is not valid yet or needs a passphrase, or if key and certificate don't belong together.
+ */
+export function checkTls(files: TlsFiles, contents: TlsContents, now: number): TlsMaterial {
+  const cert = readable('tls.certFile', files.certFile, contents.cert);
+  const key = readable('tls.keyFile', files.keyFile, contents.key);
+  const chain = certificatesIn('tls.certFile', files.certFile, cert);
+  for (const each of chain) checkTimes('tls.certFile', files.certFile, each, now);
+  if (!chain[0]!.checkPrivateKey(privateKeyIn(files.keyFile, key))) {
+    throw wrong(
+      'tls.keyFile',
+      files.keyFile,
+      `is not the key of the certificate in ${files.certFile}; renew both`,
+    );
+  }
+  let clientCa: Buffer | null = null;
+  if (contents.clientCa !== null) {
+    const path = files.clientCaFile ?? '';
+    clientCa = readable('tls.clientCaFile', path, contents.clientCa);
+    const authorities = certificatesIn('tls.clientCaFile', path, clientCa);
+    // Bundles often contain expired authorities. One that is still valid is enough.
+    if (authorities.every((each) => each.validToDate.getTime() <= now))
+      checkTimes('tls.clientCaFile', path, authorities[0]!, now);
+  }
+  const material = {
+    cert,
+    key,
+    clientCa,
+    expiresAt: Math.min(...chain.map((each) => each.validToDate.getTime())),
+  };
+  try {
+    createSecureContext(secureContext(material));
+  } catch (cause) {
+    throw wrong('tls.certFile', files.certFile, `can't be used: ${toHubError(cause).message}`, cause);
+  }
+  return material;
+}
+
+/** The authorities in a PEM file that was already checked. */
+export function authoritiesIn(pem: Buffer): readonly X509Certificate[] {
+  return certificatesIn('tls.clientCaFile', '', pem);
+}
+
+function read(path: string): Buffer | Error {
+  try {
+    return Buffer.from(pemIn(readFileSync(path)));
+  } catch (cause) {
+    // The caller adds the path to the message.
+    return new HubError('invalid', (cause as NodeJS.ErrnoException).code ?? toHubError(cause).message, {
+      cause,
+    });
+  }
+}
+
+function readable(field: string, path: string, content: Buffer | Error): Buffer {
+  if (!(content instanceof Error)) return content;
+  throw wrong(field, path, `can't be read (${content.message}); name a file that can`, content);
+}
+
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
+
+function certificatesIn(field: string, path: string, pem: Buffer): readonly X509Certificate[] {
+  const blocks = pem.toString('latin1').match(CERTIFICATE);
+  if (blocks === null) {
+    throw wrong(field, path, 'holds no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----');
+  }
+  try {
+    return blocks.map((block) => new X509Certificate(block));
+  } catch (cause) {
+    throw wrong(field, path, `holds a certificate that is damaged: ${toHubError(cause).message}`, cause);
+  }
+}
+
+function privateKeyIn(path: string, pem: Buffer): KeyObject {
+  const text = pem.toString('latin1');
+  if (!/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(text)) {
+    throw wrong(
+      'tls.keyFile',
+      path,
+      'holds no private key in PEM, which begins with -----BEGIN PRIVATE KEY-----',
+    );
+  }
+  if (/BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/.test(text)) {
+    throw wrong(
+      'tls.keyFile',
+      path,
+      'needs a passphrase, which a broker has nobody to ask for; store it without',
+    );
+  }
+  try {
+    return createPrivateKey(pem);
+  } catch (cause) {
+    throw wrong('tls.keyFile', path, `holds a key that is damaged: ${toHubError(cause).message}`, cause);
+  }
+}
+
+function checkTimes(field: string, path: string, certificate: X509Certificate, now: number): void {
+  const { validFromDate, validToDate } = certificate;
+  const subject = certificate.subject?.replaceAll('\n', ', ') ?? 'without a subject';
+  if (validToDate.getTime() <= now) {
+    throw wrong(
+      field,
+      path,
+      `has expired: the certificate ${subject} ended at ${validToDate.toISOString()}; renew it`,
+    );
+  }
+  if (validFromDate.getTime() > now) {
+    const from = validFromDate.toISOString();
+    throw wrong(
+      field,
+      path,
+      `is not valid yet: the certificate ${subject} begins at ${from}; check the clocks`,
+    );
+  }
+}
+
+function wrong(field: string, path: string, what: string, cause?: unknown): HubError {
+  return new HubError('invalid', `${field}: ${path} ${what}`, { field, cause });
+}

@@ -1,0 +1,33 @@
+import type { X509Certificate } from 'node:crypto';
+import type { Server, TLSSocket } from 'node:tls';
+import { authoritiesIn } from './certificates.ts';
+import type { TlsSource } from './reloader.ts';
+
+/**
+ * Closes connections whose client certificate is no longer signed by any authority, whenever the authorities change.
+ * Checking only new handshakes would let somebody with a stolen certificate stay connected forever.
+ */
+export function endDisowned(server: Server, tls: TlsSource): void {
+  const open = new Set<TLSSocket>();
+  server.on('secureConnection', (socket) => {
+    if (!socket.authorized) return;
+    open.add(socket);
+    socket.once('close', () => open.delete(socket));
+  });
+  tls.watch(({ clientCa }) => {
+    if (clientCa === null) return;
+    const authorities = authoritiesIn(clientCa);
+    for (const socket of open) if (!isVouchedFor(socket, authorities)) socket.destroy();
+  });
+}
+
+/** Whether one of the authorities has signed the client's certificate, or another one in its chain. */
+function isVouchedFor(socket: TLSSocket, authorities: readonly X509Certificate[]): boolean {
+  for (let each = socket.getPeerX509Certificate(); each; each = each.issuerCertificate) {
+    const certificate = each;
+    const isOf = (authority: X509Certificate): boolean =>
+      certificate.checkIssued(authority) && certificate.verify(authority.publicKey);
+    if (authorities.some(isOf)) return true;
+  }
+  return false;
+}

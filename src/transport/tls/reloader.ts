@@ -1,0 +1,138 @@
+import type { Clock, Timer } from '../../std/clock.ts';
+import { toHubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import type { TlsContents, TlsFiles, TlsMaterial } from './certificates.ts';
+import { checkTls, readTlsFiles } from './certificates.ts';
+
+/** Whether clients must present a certificate, or may. */
+export type ClientCertificates = 'require' | 'request';
+
+/** Provides the certificates of a server. */
+export interface TlsSource {
+  readonly current: TlsMaterial;
+  /** Whether clients must present a certificate. Only matters if there are authorities for them. */
+  readonly clientCertificates: ClientCertificates;
+  /** Calls `changed` whenever new connections should use other certificates. */
+  watch(changed: (material: TlsMaterial) => void): void;
+}
+
+/** The dependencies of a {@link CertificateWatch}. */
+export interface CertificateWatchOptions {
+  readonly files: TlsFiles;
+  readonly clientCertificates: ClientCertificates;
+  /** How often to check the files, in milliseconds. */
+  readonly reloadMs: number;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Called after every change of the files: the new ones are in use, or were refused. */
+  readonly counted: (result: 'reloaded' | 'refused') => void;
+}
+
+/**
+ * Certificates in files that are replaced while the server runs, as cert-manager and the kubelet do.
+ *
+ * The files are read periodically instead of being watched, because this also works when files are renamed, links are
+ * swapped, or the file system is on a network. Files that can't be used may be half written, so they are only refused,
+ * and the refusal logged, if they are still the same at the next check. The previous certificates stay in use. Refused
+ * ones are tried again at each check, because they may not be valid yet.
+ */
+export class CertificateWatch implements TlsSource {
+  readonly clientCertificates: ClientCertificates;
+  private readonly options: CertificateWatchOptions;
+  private readonly listeners: ((material: TlsMaterial) => void)[] = [];
+  private material: TlsMaterial;
+  /** The contents at the last check, and what became of them. */
+  private seen: TlsContents;
+  private verdict: 'used' | 'doubted' | 'refused' = 'used';
+  private timer: Timer | undefined;
+
+  /** @throws HubError `invalid` as {@link checkTls} does, for files that no server can use. */
+  constructor(options: CertificateWatchOptions) {
+    const { files, clock, clientCertificates } = options;
+    this.options = options;
+    this.clientCertificates = clientCertificates;
+    this.seen = readTlsFiles(files);
+    this.material = checkTls(files, this.seen, clock.now());
+  }
+
+  get current(): TlsMaterial {
+    return this.material;
+  }
+
+  /** The time until the current certificate expires, in seconds. Negative if it has expired. */
+  get remainingSeconds(): number {
+    return (this.material.expiresAt - this.options.clock.now()) / 1000;
+  }
+
+  watch(changed: (material: TlsMaterial) => void): void {
+    this.listeners.push(changed);
+  }
+
+  /** Starts checking the files. */
+  start(): void {
+    this.lookAgain();
+  }
+
+  /** Stops checking the files. */
+  stop(): void {
+    this.timer?.cancel();
+    this.timer = undefined;
+  }
+
+  private lookAgain(): void {
+    this.timer = this.options.clock.after(this.options.reloadMs, () => {
+      this.look();
+      this.lookAgain();
+    });
+  }
+
+  private look(): void {
+    const { files, clock, logger, counted } = this.options;
+    const contents = readTlsFiles(files);
+    const same = sameContents(contents, this.seen);
+    if (same && this.verdict === 'used') return;
+    this.seen = contents;
+    try {
+      this.use(checkTls(files, contents, clock.now()));
+      this.verdict = 'used';
+    } catch (error) {
+      const former = this.verdict;
+      this.verdict = same ? 'refused' : 'doubted';
+      if (!same || former === 'refused') return;
+      const { message, field } = toHubError(error);
+      logger.error({ field }, `the new certificates are not used, the former ones stay: ${message}`);
+      counted('refused');
+    }
+  }
+
+  private use(material: TlsMaterial): void {
+    const { clock, logger, counted } = this.options;
+    const { cert, key, clientCa } = this.material;
+    const unchanged =
+      material.cert.equals(cert) &&
+      material.key.equals(key) &&
+      (material.clientCa ?? Buffer.alloc(0)).equals(clientCa ?? Buffer.alloc(0));
+    // For example, a broken file was replaced by the previous one.
+    if (unchanged) return;
+    this.material = material;
+    for (const changed of this.listeners) changed(material);
+    const days = Math.floor((material.expiresAt - clock.now()) / 86_400_000);
+    logger.info({ expires: new Date(material.expiresAt).toISOString(), days }, 'new certificates are in use');
+    counted('reloaded');
+  }
+}
+
+function sameContents(one: TlsContents, other: TlsContents): boolean {
+  return (
+    sameContent(one.cert, other.cert) &&
+    sameContent(one.key, other.key) &&
+    sameContent(one.clientCa, other.clientCa)
+  );
+}
+
+function sameContent(one: Buffer | Error | null, other: Buffer | Error | null): boolean {
+  if (one instanceof Error || other instanceof Error) {
+    return one instanceof Error && other instanceof Error && one.message === other.message;
+  }
+  return one === null || other === null ? one === other : one.equals(other);
+}

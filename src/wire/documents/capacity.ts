@@ -1,0 +1,117 @@
+import { z } from 'zod';
+import { HubError } from '../../std/errors.ts';
+
+/** More than any broker can do. Larger figures must be wrong, and their sums would no longer be exact integers. */
+const MOST = 1e12;
+
+const count = z.int().nonnegative();
+const amount = z.number().nonnegative().max(MOST);
+const share = z.number().min(0).max(1);
+
+const shard = {
+  shard: count.describe('Number of the shard.'),
+  worker: count.min(1).optional().describe('Which worker has it, if the broker is several.'),
+  queued: count.describe('Tasks in its mailboxes that have not ended.'),
+  outbox: count
+    .optional()
+    .describe('Results, and tasks that live elsewhere now, on their way from it to other shards.'),
+  bytes: count.describe('Bytes of these tasks.'),
+  tasksPerSecond: amount.describe('Tasks accepted for it per second, averaged over about 10 s.'),
+  busiestMailbox: z
+    .object({ name: z.string(), namespace: z.string().optional() })
+    .optional()
+    .describe(
+      'The mailbox that gets the most of these tasks, if it gets over a quarter; a sampled estimate.',
+    ),
+};
+
+const broker = {
+  broker: z.string().min(1).describe('Which broker this is; a restarted one is another.'),
+  version: z.string().describe('Version of the broker.'),
+  workers: count
+    .min(1)
+    .optional()
+    .describe(
+      'Processes of which each is a broker of the cluster; the figures are those of all of them. Absent: 1.',
+    ),
+  time: z
+    .int()
+    .positive()
+    .describe('When this was true, by the wall clock of the broker: ms since the Unix epoch.'),
+  activeAgents: count.max(MOST).describe('Agents that are connected.'),
+  activeTasks: count.describe('Tasks that workers hold now.'),
+  tasksPerSecond: amount.describe('Tasks accepted per second, averaged over about 10 s, like all rates.'),
+  resultsPerSecond: amount.describe('Results accepted per second.'),
+  progressPerSecond: amount.describe('Progress reports accepted per second.'),
+  messagesPerSecond: amount.describe('All of these together.'),
+  cpu: amount.describe('CPU cores in use.'),
+  memory: count.describe(
+    'Bytes of memory in use, and those to be kept for what another broker would leave, should it die.',
+  ),
+  memoryHighWater: count.describe('Value of it above which publishes are refused.'),
+  eventLoopUtilization: share.describe('Share of time that the event loop is busy.'),
+  openConnections: count.describe('Open gRPC connections.'),
+  backlog: count.describe('Tasks that wait although a worker of their mailbox has free credit.'),
+  oldestTaskAgeSeconds: amount.describe(
+    'How long the task that waits longest has been waiting; 0 if none waits.',
+  ),
+  draining: z.boolean().describe('Whether the broker is being emptied before it stops.'),
+  loadScore: share.describe('How busy the broker is, all in all: 0 idle, 1 full.'),
+  natsUser: z
+    .string()
+    .optional()
+    .describe(
+      'As whom it is logged in to NATS on all its connections: the public key of an nkey, or the name of the user.',
+    ),
+};
+
+const Strict = z.strictObject({ ...broker, shards: z.array(z.strictObject(shard)) });
+/** Ignores unknown properties, because the writer may be newer. */
+const Tolerant = z.object({ ...broker, shards: z.array(z.object(shard)) });
+
+/** The load of a broker, as served at `GET /capacity` for autoscalers, and for brokers that balance sessions. */
+export type Capacity = Readonly<z.output<typeof Strict>>;
+
+/**
+ * Writes the document as JSON.
+ *
+ * @throws HubError `internal` if the document is invalid: a property is missing, unknown, or out of range.
+ */
+export function writeCapacity(capacity: Capacity): string {
+  const result = Strict.safeParse(capacity);
+  if (result.success) return JSON.stringify(result.data);
+  throw new HubError('internal', `the capacity document is wrong: ${faults(result.error)}`);
+}
+
+/** The document for callers who may not list mailboxes. */
+export function withoutMailboxNames(capacity: Capacity): Capacity {
+  return {
+    ...capacity,
+    shards: capacity.shards.map((figures) => ({ ...figures, busiestMailbox: undefined })),
+  };
+}
+
+/**
+ * Reads what {@link writeCapacity} wrote, in this version or another. Unknown properties are ignored.
+ *
+ * @throws HubError `invalid` if the text is not JSON, or a property is missing or out of range.
+ */
+export function readCapacity(text: string): Capacity {
+  const result = Tolerant.safeParse(parse(text));
+  if (result.success) return result.data;
+  throw new HubError('invalid', `no capacity document: ${faults(result.error)}`, {
+    field: result.error.issues[0]?.path.join('.') ?? '',
+  });
+}
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text) as unknown;
+  } catch (cause) {
+    throw new HubError('invalid', 'no capacity document: it is no JSON', { cause });
+  }
+}
+
+function faults({ issues }: z.ZodError): string {
+  return issues.map(({ path, message }) => `${path.join('.') || 'document'}: ${message}`).join('; ');
+}

@@ -1,0 +1,189 @@
+import { z } from 'zod';
+import type { Assignment } from '../../core/placement/assignment.ts';
+import type { PlacementRules } from '../../core/placement/rules.ts';
+import { checkPlacementRules } from '../../core/placement/rules.ts';
+import type { Pools } from '../../core/placement/pools.ts';
+import { DEFAULT_POOL } from '../../core/placement/pools.ts';
+import { HubError } from '../../std/errors.ts';
+
+// Unknown properties are ignored, because the writer may be newer. Only placement rules are strict, because people
+// write them.
+
+const count = z.int().nonnegative();
+const name = z.string().min(1);
+
+const MemberSchema = z
+  .object({
+    id: name,
+    address: z.string(),
+    joinedAt: z.number(),
+    version: z.string(),
+    level: count,
+    draining: z.boolean(),
+    pool: name.default(DEFAULT_POOL),
+  })
+  .readonly();
+
+const PoolsSchema = z
+  .array(z.object({ name, first: count, shards: z.int().positive() }).readonly())
+  .min(1)
+  .readonly()
+  .refine((pools) => pools.every(({ first }, at) => first === (at === 0 ? 0 : end(pools[at - 1]!))), {
+    message: 'the shards of each must stand right behind those of the one before',
+  });
+
+const RuleSchema = z.strictObject({
+  pool: z.string(),
+  range: z.strictObject({ prefix: z.string(), first: z.number(), last: z.number() }).readonly().optional(),
+  agents: z.string().optional(),
+  region: z.string().optional(),
+  taskTypes: z.string().optional(),
+  spread: z.number().optional(),
+});
+
+const PlacementSchema = z.strictObject({
+  version: z.number().default(0),
+  defaultPool: z.string().default(DEFAULT_POOL),
+  rules: z.array(RuleSchema).readonly(),
+});
+
+const AssignmentSchema = z.object({
+  owners: z.array(z.string()).readonly(),
+  pins: z.record(z.string().regex(/^\d+$/), name).readonly().default({}),
+});
+
+const VitalsSchema = z
+  .object({
+    loadScore: z.number().min(0).max(1),
+    agents: count,
+    sessions: count,
+    tasksPerSecond: z.number().nonnegative(),
+    draining: z.boolean().optional(),
+    full: z.array(z.tuple([count, z.string(), z.string()]).readonly()).readonly(),
+    recipients: z.array(z.tuple([count, count]).readonly()).readonly(),
+    recipientsOf: z
+      .array(z.tuple([count, name, count]).readonly())
+      .readonly()
+      .optional(),
+    namespaces: z
+      .array(z.tuple([z.string(), count, count, count, count]).readonly())
+      .readonly()
+      .optional(),
+  })
+  .readonly();
+
+const PulseSchema = z
+  .object({
+    id: name,
+    n: count,
+    leaving: z.boolean().default(false),
+    claims: z.array(z.tuple([count, count, count]).readonly()).readonly(),
+    vitals: VitalsSchema,
+  })
+  .readonly();
+
+const WantSchema = z.object({ shard: count, by: name, revision: count }).readonly();
+
+/** What the store keeps about a broker. */
+export type MemberDocument = z.output<typeof MemberSchema>;
+
+/** What each broker regularly tells all others. */
+export interface Pulse extends z.output<typeof PulseSchema> {
+  /** Increases with every pulse of this broker. */
+  readonly n: number;
+  /** Whether the broker is stopping, so that others need not wait until they miss it. */
+  readonly leaving: boolean;
+  /** The shards that it serves, each with its epoch. */
+  readonly claims: readonly (readonly [shard: number, revision: number, counter: number])[];
+}
+
+/** A broker asks the one that serves a shard to hand it over. */
+export interface Want extends z.output<typeof WantSchema> {
+  /** The id of the broker that should own the shard. */
+  readonly by: string;
+  /** The revision of the assignment that says so. */
+  readonly revision: number;
+}
+
+/** Writes the document of a broker as JSON. */
+export function writeMember(member: MemberDocument): string {
+  return JSON.stringify(member);
+}
+
+/** @throws HubError `invalid` if the text is not the document of a broker. */
+export function readMember(text: string): MemberDocument {
+  return read('document of a member', MemberSchema, text);
+}
+
+/** Writes the assignment as JSON. */
+export function writeAssignment(assignment: Assignment): string {
+  return JSON.stringify(assignment);
+}
+
+/** @throws HubError `invalid` if the text is not an assignment. */
+export function readAssignment(text: string): Assignment {
+  return read('assignment', AssignmentSchema, text);
+}
+
+/** Writes the pools as JSON. */
+export function writePools(pools: Pools): string {
+  return JSON.stringify(pools);
+}
+
+/** @throws HubError `invalid` if the text is not a valid list of pools. */
+export function readPools(text: string): Pools {
+  return read('list of pools', PoolsSchema, text);
+}
+
+/** Writes placement rules as JSON, in the format that users write, too. */
+export function writePlacement(rules: PlacementRules): string {
+  return JSON.stringify(rules, null, 2);
+}
+
+/** @throws HubError `invalid` if the text does not contain valid placement rules; it names the property. */
+export function readPlacement(text: string): PlacementRules {
+  const rules = read('placement', PlacementSchema, text) as PlacementRules;
+  checkPlacementRules(rules);
+  return rules;
+}
+
+/** Writes a pulse for the bus, as JSON. */
+export function writePulse(pulse: Pulse): Buffer {
+  return Buffer.from(JSON.stringify(pulse));
+}
+
+/** @throws HubError `invalid` if the bytes are not a pulse. */
+export function readPulse(bytes: Buffer): Pulse {
+  return read('pulse', PulseSchema, bytes.toString('utf8'));
+}
+
+/** Writes a want for the bus, as JSON. */
+export function writeWant(want: Want): Buffer {
+  return Buffer.from(JSON.stringify(want));
+}
+
+/** @throws HubError `invalid` if the bytes are not a want. */
+export function readWant(bytes: Buffer): Want {
+  return read('want', WantSchema, bytes.toString('utf8'));
+}
+
+function end({ first, shards }: { readonly first: number; readonly shards: number }): number {
+  return first + shards;
+}
+
+function read<T>(what: string, schema: z.ZodType<T>, text: string): T {
+  const result = schema.safeParse(parse(what, text));
+  if (result.success) return result.data;
+  const [first] = result.error.issues;
+  throw new HubError('invalid', `no ${what}: ${first?.path.join('.') || 'document'}: ${first?.message}`, {
+    field: first?.path.join('.') ?? '',
+  });
+}
+
+function parse(what: string, text: string): unknown {
+  try {
+    return JSON.parse(text) as unknown;
+  } catch (cause) {
+    throw new HubError('invalid', `no ${what}: it is no JSON`, { cause });
+  }
+}

@@ -1,0 +1,216 @@
+import { ByteWriter } from '../codec/bytes.ts';
+import { LEASE_BYTES } from './lease.ts';
+import type { TaskFields } from './task.ts';
+import { writeHeaders, writeTask } from './task.ts';
+
+/** The result of a task, as its worker sends it. */
+export interface Answer {
+  readonly payload: Uint8Array;
+  readonly contentType: string;
+  readonly headers: Readonly<Record<string, string>> | undefined;
+}
+
+/**
+ * Writes batches, one at a time, as serialized parts of an `agenthub.v1.ClientFrame`. Several parts in a row form a
+ * single frame.
+ *
+ * If an item can't be written completely, it is not part of the batch.
+ */
+class BatchWriter {
+  protected readonly writer = new ByteWriter(16 * 1024);
+  /** The number of items so far. */
+  count = 0;
+  private readonly key: number;
+  private length = 0;
+  private end = 0;
+
+  constructor(key: number) {
+    this.key = key;
+  }
+
+  /** The size of the batch so far, in bytes. */
+  get bytes(): number {
+    return this.end;
+  }
+
+  /** @param durability for tasks, the lowest `agenthub.v1.Durability` that is sufficient. */
+  open(batch: number, durability = 0): void {
+    const { writer } = this;
+    writer.length = 0;
+    writer.u8(this.key);
+    this.length = writer.lengthLater();
+    writer.u8(0x08);
+    writer.varint(batch);
+    if (durability > 0) {
+      writer.u8(0x18);
+      writer.varint(durability);
+    }
+    this.count = 0;
+    this.end = writer.length;
+  }
+
+  /** Begins an item. */
+  protected next(): void {
+    this.writer.length = this.end;
+    this.writer.u8(0x12);
+  }
+
+  /** Completes the item. */
+  protected added(): void {
+    this.end = this.writer.length;
+    this.count++;
+  }
+
+  /** Returns the batch, and makes the writer available for the next one. */
+  take(): Buffer {
+    this.writer.length = this.end;
+    this.writer.setLength(this.length);
+    return this.writer.take();
+  }
+}
+
+/** Writes batches of tasks: `ClientFrame.publish`. */
+export class PublishWriter extends BatchWriter {
+  constructor() {
+    super((4 << 3) | 2);
+  }
+
+  /** Adds a task. If it takes more than `most` bytes, it is left out, and the result is false. */
+  add(task: TaskFields, most = Infinity): boolean {
+    const { writer } = this;
+    this.next();
+    const length = writer.lengthLater();
+    const start = writer.length;
+    writeTask(writer, task);
+    if (writer.length - start > most) return false;
+    writer.setLength(length);
+    this.added();
+    return true;
+  }
+}
+
+/**
+ * A copy of a batch from a {@link PublishWriter} with `Publish.check_duplicates` set. The original stays as it is, for
+ * sending it again.
+ */
+export function withDuplicateChecks(batch: Buffer, indexes: readonly number[]): Buffer {
+  const writer = new ByteWriter(batch.length + 3 * indexes.length + 16);
+  writer.u8(batch[0]!);
+  const length = writer.lengthLater();
+  // Both batches have a key and a length of the same size.
+  writer.bytes(batch, writer.length, batch.length);
+  writer.u8(0x22);
+  const listLength = writer.lengthLater();
+  for (const index of indexes) writer.varint(index);
+  writer.setLength(listLength);
+  writer.setLength(length);
+  return writer.written();
+}
+
+/** Writes batches of settlements: `ClientFrame.settle`. The lease is copied from `bytes` at offset `lease`. */
+export class SettleWriter extends BatchWriter {
+  constructor() {
+    super((5 << 3) | 2);
+  }
+
+  completed(bytes: Uint8Array, lease: number, answer: Answer | undefined): void {
+    const { writer } = this;
+    if (answer === undefined) {
+      // A settlement without a verdict means completed, with an empty result.
+      this.lease(bytes, lease, 0);
+      return this.added();
+    }
+    const { payload, contentType, headers } = answer;
+    const start = this.item(bytes, lease, 0x12);
+    if (payload.length > 0) {
+      writer.u8(0x0a);
+      writer.varint(payload.length);
+      writer.bytes(payload);
+    }
+    if (contentType.length > 0) {
+      writer.u8(0x12);
+      writer.string(contentType);
+    }
+    if (headers !== undefined) writeHeaders(writer, 0x1a, headers);
+    this.done(start);
+  }
+
+  /** @param retryAfterMs overrides the back-off; 0 keeps the task's own. */
+  failed(
+    bytes: Uint8Array,
+    lease: number,
+    error: string,
+    retryable: boolean,
+    retryAfterMs: number,
+    stack = '',
+  ): void {
+    const { writer } = this;
+    const start = this.item(bytes, lease, 0x1a);
+    if (error.length > 0) {
+      writer.u8(0x0a);
+      writer.string(error);
+    }
+    if (retryable) {
+      writer.u8(0x10);
+      writer.u8(1);
+    }
+    if (retryAfterMs > 0) {
+      writer.u8(0x18);
+      writer.varint(retryAfterMs);
+    }
+    if (stack.length > 0) {
+      writer.u8(0x32);
+      writer.string(stack);
+    }
+    this.done(start);
+  }
+
+  /** @param afterMs the minimum time before the task is delivered again. */
+  released(bytes: Uint8Array, lease: number, afterMs: number): void {
+    const { writer } = this;
+    const start = this.item(bytes, lease, 0x22);
+    if (afterMs > 0) {
+      writer.u8(0x08);
+      writer.varint(afterMs);
+    }
+    this.done(start);
+  }
+
+  /** Adds a settlement that is already serialized. */
+  again(bytes: Uint8Array, start: number, end: number): void {
+    this.next();
+    this.writer.varint(end - start);
+    this.writer.bytes(bytes, start, end);
+    this.added();
+  }
+
+  /** Begins a settlement of `2 + LEASE_BYTES + more` bytes. */
+  private lease(bytes: Uint8Array, lease: number, more: number): void {
+    this.next();
+    this.writer.varint(2 + LEASE_BYTES + more);
+    this.name(bytes, lease);
+  }
+
+  /** Begins a settlement whose verdict is a message that follows. */
+  private item(bytes: Uint8Array, lease: number, verdict: number): { outer: number; inner: number } {
+    const { writer } = this;
+    this.next();
+    const outer = writer.lengthLater();
+    this.name(bytes, lease);
+    writer.u8(verdict);
+    return { outer, inner: writer.lengthLater() };
+  }
+
+  private done({ outer, inner }: { outer: number; inner: number }): void {
+    this.writer.setLength(inner);
+    this.writer.setLength(outer);
+    this.added();
+  }
+
+  private name(bytes: Uint8Array, lease: number): void {
+    const { writer } = this;
+    writer.u8(0x0a);
+    writer.u8(LEASE_BYTES);
+    writer.bytes(bytes, lease, lease + LEASE_BYTES);
+  }
+}

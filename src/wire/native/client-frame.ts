@@ -1,0 +1,367 @@
+import { HubError } from '../../std/errors.ts';
+import { create, toBinary } from '@bufbuild/protobuf';
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { asBuffer } from '../codec/bytes.ts';
+import { decode } from '../codec/decode.ts';
+import type {
+  Attach,
+  CancelCall,
+  Detach,
+  Extend,
+  Heartbeat,
+  Hello,
+  InFlight,
+  ProgressUpdate,
+  Window,
+} from '../gen/agenthub/v1/session_pb.ts';
+import {
+  AttachSchema,
+  CancelCallSchema,
+  ClientFrameSchema,
+  DetachSchema,
+  ExtendSchema,
+  HeartbeatSchema,
+  HelloSchema,
+  InFlightSchema,
+  ProgressUpdateSchema,
+  WindowSchema,
+} from '../gen/agenthub/v1/session_pb.ts';
+import { checkEntry, checkUtf8, malformed, Scanner } from '../codec/scanner.ts';
+
+/** Field numbers of `agenthub.v1.ClientFrame`. */
+const Field = {
+  hello: 1,
+  attach: 2,
+  detach: 3,
+  publish: 4,
+  settle: 5,
+  extend: 6,
+  progress: 7,
+  cancel: 8,
+  window: 9,
+  heartbeat: 10,
+  inFlight: 11,
+  goodbye: 12,
+} as const;
+
+/**
+ * The most items that can be in a batch at all, and parts in a frame. Millions of empty ones fit into a frame, and each
+ * would get a refusal of its own.
+ */
+const MOST_ITEMS = 2 ** 17;
+
+/** Two numbers for each of the first items. */
+const FEW = 256;
+
+/** The positions of a batch's items in its frame. */
+export class Ranges {
+  private list = new Uint32Array(FEW);
+  /** The number of items. */
+  count = 0;
+
+  /** Removes all items, and gives back the memory of many. */
+  clear(): void {
+    this.count = 0;
+    if (this.list.length > FEW) this.list = new Uint32Array(FEW);
+  }
+
+  /** @throws HubError `invalid` if there are too many. */
+  add(start: number, end: number): void {
+    if (this.count * 2 === this.list.length) {
+      if (this.count >= MOST_ITEMS) throw malformed(`there are more than ${MOST_ITEMS} items in a batch`);
+      const longer = new Uint32Array(this.list.length * 2);
+      longer.set(this.list);
+      this.list = longer;
+    }
+    this.list[this.count * 2] = start;
+    this.list[this.count * 2 + 1] = end;
+    this.count++;
+  }
+
+  /** The size of the part of the frame that has all items. */
+  get bytes(): number {
+    return this.count === 0 ? 0 : this.end(this.count - 1) - this.start(0);
+  }
+
+  start(index: number): number {
+    return this.list[index * 2]!;
+  }
+
+  end(index: number): number {
+    return this.list[index * 2 + 1]!;
+  }
+}
+
+/** Receives the contents of a client's frame. Ranges are valid only during the call. */
+export interface ClientFrameVisitor {
+  hello(hello: Hello): void;
+  attach(attach: Attach): void;
+  detach(detach: Detach): void;
+  /** `tasks` are the positions of serialized tasks in `bytes`; `checked` is `check_duplicates`, if not empty. */
+  publish(
+    batch: number,
+    durability: number,
+    bytes: Uint8Array,
+    tasks: Ranges,
+    checked?: ReadonlySet<number>,
+  ): void;
+  /** `settlements` are the positions of serialized settlements in `bytes`, to be read with {@link SettlementScan}. */
+  settle(batch: number, bytes: Uint8Array, settlements: Ranges): void;
+  extend(extend: Extend): void;
+  progress(progress: ProgressUpdate): void;
+  cancel(cancel: CancelCall): void;
+  window(window: Window): void;
+  heartbeat(heartbeat: Heartbeat): void;
+  inFlight(inFlight: InFlight): void;
+  goodbye(): void;
+}
+
+/** Reads serialized `agenthub.v1.ClientFrame`s. Batches are scanned; everything else is rare, and decoded. */
+export class ClientFrameReader {
+  private readonly frame = new Scanner();
+  private readonly inner = new Scanner();
+  private readonly ranges = new Ranges();
+
+  /** @throws HubError `invalid` if the bytes are malformed. */
+  read(bytes: Uint8Array, visitor: ClientFrameVisitor): void {
+    const { frame } = this;
+    frame.open(bytes, 0, bytes.length);
+    let parts = 0;
+    while (frame.next()) {
+      if (++parts > MOST_ITEMS) throw malformed(`there are more than ${MOST_ITEMS} parts in a frame`);
+      if (frame.field === Field.goodbye) {
+        if (frame.wireType === 0 && frame.value !== 0) visitor.goodbye();
+        continue;
+      }
+      if (frame.field > Field.goodbye) continue;
+      frame.expectBytes(`frame field ${frame.field}`);
+      switch (frame.field) {
+        case Field.publish:
+          this.publish(bytes, frame.start, frame.stop, visitor);
+          break;
+        case Field.settle:
+          this.settle(bytes, frame.start, frame.stop, visitor);
+          break;
+        default:
+          control(frame.field, bytes.subarray(frame.start, frame.stop), visitor);
+      }
+    }
+    // The connection's next frame may be long in coming.
+    frame.close();
+    this.inner.close();
+  }
+
+  private publish(bytes: Uint8Array, start: number, end: number, visitor: ClientFrameVisitor): void {
+    const { inner, ranges } = this;
+    let batch = 0;
+    let durability = 0;
+    let checked: Set<number> | undefined;
+    ranges.clear();
+    inner.open(bytes, start, end);
+    while (inner.next()) {
+      if (inner.field === 1) batch = batchIn(inner);
+      else if (inner.field === 3) durability = inner.value;
+      else if (inner.field === 4) checked = addIndexes(inner, checked);
+      else if (inner.field === 2) {
+        inner.expectBytes('publish.tasks');
+        ranges.add(inner.start, inner.stop);
+      }
+    }
+    visitor.publish(batch, durability, bytes, ranges, checked);
+    ranges.clear();
+  }
+
+  private settle(bytes: Uint8Array, start: number, end: number, visitor: ClientFrameVisitor): void {
+    const { inner, ranges } = this;
+    let batch = 0;
+    ranges.clear();
+    inner.open(bytes, start, end);
+    while (inner.next()) {
+      if (inner.field === 1) batch = batchIn(inner);
+      else if (inner.field === 2) {
+        inner.expectBytes('settle.settlements');
+        ranges.add(inner.start, inner.stop);
+      }
+    }
+    visitor.settle(batch, bytes, ranges);
+    ranges.clear();
+  }
+}
+
+/**
+ * Adds the values of the scanner's current field, `check_duplicates`, to a set, and returns the set.
+ *
+ * @throws HubError `invalid` if the field is malformed, or no batch can have such an index.
+ */
+export function addIndexes(scanner: Scanner, indexes = new Set<number>()): Set<number> {
+  scanner.forEachVarint('check_duplicates', (index) => {
+    if (index >= MOST_ITEMS) throw malformed(`check_duplicates has the index ${index}`, 'check_duplicates');
+    indexes.add(index);
+  });
+  return indexes;
+}
+
+/** The number of a batch, which the ack repeats. */
+function batchIn(scanner: Scanner): number {
+  scanner.expectVarint('batch');
+  const { value } = scanner;
+  if (Number.isSafeInteger(value)) return value;
+  throw new HubError('invalid', `batch must be at most ${Number.MAX_SAFE_INTEGER}`, { field: 'batch' });
+}
+
+function control(field: number, bytes: Uint8Array, visitor: ClientFrameVisitor): void {
+  switch (field) {
+    case Field.hello:
+      return visitor.hello(decode(HelloSchema, bytes));
+    case Field.attach:
+      return visitor.attach(decode(AttachSchema, bytes));
+    case Field.detach:
+      return visitor.detach(decode(DetachSchema, bytes));
+    case Field.extend:
+      return visitor.extend(decode(ExtendSchema, bytes));
+    case Field.progress:
+      return visitor.progress(decode(ProgressUpdateSchema, bytes));
+    case Field.cancel:
+      return visitor.cancel(decode(CancelCallSchema, bytes));
+    case Field.window:
+      return visitor.window(decode(WindowSchema, bytes));
+    case Field.heartbeat:
+      return visitor.heartbeat(decode(HeartbeatSchema, bytes));
+    case Field.inFlight:
+      return visitor.inFlight(decode(InFlightSchema, bytes));
+    default:
+  }
+}
+
+/** What a worker says about the task that it holds. */
+export const Verdict = { completed: 0, failed: 1, released: 2 } as const;
+
+/** Reads serialized `agenthub.v1.Settlement`s. A single object is reused for all of them. */
+export class SettlementScan {
+  leaseStart = 0;
+  leaseEnd = 0;
+  verdict = 0;
+  payloadStart = 0;
+  payloadEnd = 0;
+  contentTypeStart = 0;
+  contentTypeEnd = 0;
+  errorStart = 0;
+  errorEnd = 0;
+  stackStart = 0;
+  stackEnd = 0;
+  retryable = false;
+  /** The minimum time before a failed or released task is delivered again; 0 for the usual one. */
+  retryAfterMs = 0;
+  /** The positions of the result's headers, as serialized entries. */
+  readonly headers = new Ranges();
+  private readonly outer = new Scanner();
+  private readonly inner = new Scanner();
+  private readonly entry = new Scanner();
+
+  /** @throws HubError `invalid` if the bytes are malformed. */
+  read(bytes: Uint8Array, start: number, end: number): void {
+    const { outer } = this;
+    this.leaseStart = 0;
+    this.leaseEnd = 0;
+    this.verdict = Verdict.completed;
+    this.payloadStart = 0;
+    this.payloadEnd = 0;
+    this.contentTypeStart = 0;
+    this.contentTypeEnd = 0;
+    this.errorStart = 0;
+    this.errorEnd = 0;
+    this.stackStart = 0;
+    this.stackEnd = 0;
+    this.retryable = false;
+    this.retryAfterMs = 0;
+    this.headers.clear();
+    outer.open(bytes, start, end);
+    while (outer.next()) {
+      if (outer.field < 1 || outer.field > 4) continue;
+      outer.expectBytes(`settlement field ${outer.field}`);
+      if (outer.field === 1) {
+        this.leaseStart = outer.start;
+        this.leaseEnd = outer.stop;
+      } else if (outer.field === 2) this.completed(bytes, outer.start, outer.stop);
+      else if (outer.field === 3) this.failed(bytes, outer.start, outer.stop);
+      else this.released(bytes, outer.start, outer.stop);
+    }
+  }
+
+  private completed(bytes: Uint8Array, start: number, end: number): void {
+    const { inner } = this;
+    this.verdict = Verdict.completed;
+    inner.open(bytes, start, end);
+    while (inner.next()) {
+      if (inner.field === 1) {
+        inner.expectBytes('completed.payload');
+        this.payloadStart = inner.start;
+        this.payloadEnd = inner.stop;
+      } else if (inner.field === 2) {
+        inner.expectBytes('completed.content_type');
+        checkUtf8(bytes, inner.start, inner.stop, 'completed.content_type');
+        this.contentTypeStart = inner.start;
+        this.contentTypeEnd = inner.stop;
+      } else if (inner.field === 3) {
+        inner.expectBytes('completed.headers');
+        checkEntry(this.entry, bytes, inner.start, inner.stop, 'completed.headers');
+        this.headers.add(inner.start, inner.stop);
+      }
+    }
+  }
+
+  private failed(bytes: Uint8Array, start: number, end: number): void {
+    const { inner } = this;
+    this.verdict = Verdict.failed;
+    inner.open(bytes, start, end);
+    while (inner.next()) {
+      if (inner.field === 1) {
+        inner.expectBytes('failed.error');
+        this.errorStart = inner.start;
+        this.errorEnd = inner.stop;
+      } else if (inner.field === 2) this.retryable = inner.value !== 0;
+      else if (inner.field === 3) this.retryAfterMs = uint32(inner.value);
+      else if (inner.field === 4) {
+        inner.expectBytes('failed.payload');
+        this.payloadStart = inner.start;
+        this.payloadEnd = inner.stop;
+      } else if (inner.field === 5) {
+        inner.expectBytes('failed.content_type');
+        checkUtf8(bytes, inner.start, inner.stop, 'failed.content_type');
+        this.contentTypeStart = inner.start;
+        this.contentTypeEnd = inner.stop;
+      } else if (inner.field === 6) {
+        inner.expectBytes('failed.stack');
+        this.stackStart = inner.start;
+        this.stackEnd = inner.stop;
+      }
+    }
+  }
+
+  private released(bytes: Uint8Array, start: number, end: number): void {
+    const { inner } = this;
+    this.verdict = Verdict.released;
+    inner.open(bytes, start, end);
+    while (inner.next()) if (inner.field === 1) this.retryAfterMs = uint32(inner.value);
+  }
+}
+
+/**
+ * Serializes a part of an `agenthub.v1.ClientFrame`, for messages that are rare. In protobuf, several parts in a row
+ * form a single message. Batches have their own writers in `client-batch.ts`.
+ */
+export function encodeFrame(frame: MessageInitShape<typeof ClientFrameSchema>): Buffer {
+  return asBuffer(toBinary(ClientFrameSchema, create(ClientFrameSchema, frame)));
+}
+
+/** The value of a `uint32` field. Clients may send more than fits, such as a negative number, which then is 0. */
+function uint32(value: number): number {
+  return value <= 0xffffffff ? value : 0;
+}
+
+/** The length of a protobuf varint, in bytes. */
+export function varintSize(value: number): number {
+  let size = 1;
+  for (let rest = value; rest > 127; rest = Math.floor(rest / 128)) size++;
+  return size;
+}

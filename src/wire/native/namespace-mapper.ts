@@ -1,0 +1,250 @@
+import type { DescMessage, Message } from '@bufbuild/protobuf';
+import { clone } from '@bufbuild/protobuf';
+import { reflect } from '@bufbuild/protobuf/reflect';
+import type { ReflectMessage } from '@bufbuild/protobuf/reflect';
+import { bareName, DEFAULT_NAMESPACE, isIn, NAMESPACE_MARK, qualified } from '../../core/namespace.ts';
+import { checkAgentId } from '../../core/mailbox-name.ts';
+import { HubError } from '../../std/errors.ts';
+import { asBuffer, ByteWriter, textOf } from '../codec/bytes.ts';
+import { checkAddress, CheckedText } from './task-scan.ts';
+import { file_agenthub_v1_admin } from '../gen/agenthub/v1/admin_pb.ts';
+import { file_agenthub_v1_broker } from '../gen/agenthub/v1/broker_pb.ts';
+import { file_agenthub_v1_session } from '../gen/agenthub/v1/session_pb.ts';
+import { file_agenthub_v1_task } from '../gen/agenthub/v1/task_pb.ts';
+import { file_eventbus_eventbus } from '../gen/eventbus/eventbus_pb.ts';
+import { Scanner } from '../codec/scanner.ts';
+import { TextCache } from '../codec/text-cache.ts';
+
+/**
+ * Which text fields of messages contain names that differ inside the cluster. A `name` is an agent or a mailbox;
+ * `words` are texts in which the broker may have mentioned such names. All other texts stay the same. So do messages
+ * that the event bus passes on: the contents of a `TaskMessage` never change.
+ */
+const TEXTS: Readonly<Record<string, Readonly<Record<string, 'name' | 'words'>>>> = {
+  'agenthub.v1.MailboxView': { mailbox: 'name' },
+  'agenthub.v1.AgentView': { agent: 'name', mailbox: 'name' },
+  'agenthub.v1.ReplayDeadLettersRequest': { mailbox: 'name' },
+  'agenthub.v1.PurgeMailboxRequest': { mailbox: 'name' },
+  'agenthub.v1.TaskView': { mailbox: 'name', requester: 'name', executor: 'name', dead_error: 'words' },
+  'agenthub.v1.GetTaskRequest': { mailbox: 'name' },
+  'agenthub.v1.CancelTaskRequest': { mailbox: 'name' },
+  'agenthub.v1.ListTasksRequest': { mailbox: 'name', requester: 'name' },
+  'agenthub.v1.WatchTasksRequest': { mailbox: 'name' },
+  'agenthub.v1.TaskEvent': { mailbox: 'name', requester: 'name', executor: 'name', error: 'words' },
+  'agenthub.v1.LocateRequest': { mailbox: 'name' },
+  'agenthub.v1.MailboxPart': { mailbox: 'name' },
+  'agenthub.v1.TaskWait': { mailbox: 'name', error: 'words' },
+  'agenthub.v1.Refusal': { message: 'words' },
+  'agenthub.v1.Attach': { mailbox: 'name', agent: 'name' },
+  'agenthub.v1.CancelCall': { mailbox: 'name' },
+  'agenthub.v1.Abort': { reason: 'words' },
+  'agenthub.v1.Task': { to: 'name', requester: 'name' },
+  'agenthub.v1.Result': { to: 'name', requester: 'name', executor: 'name', error: 'words' },
+  'agenthub.v1.Progress': { to: 'name', requester: 'name', executor: 'name' },
+  'eventbus.SubscribeToTasksRequest': { agent_id: 'name' },
+  'eventbus.SubscribeToTaskResultsRequest': { requester_agent_id: 'name' },
+};
+
+const FILES = [
+  file_agenthub_v1_admin,
+  file_agenthub_v1_broker,
+  file_agenthub_v1_session,
+  file_agenthub_v1_task,
+  file_eventbus_eventbus,
+];
+const SCHEMAS = new Map<string, DescMessage>(
+  FILES.flatMap(({ messages }) => messages.map((schema) => [schema.typeName, schema])),
+);
+
+/** The kind of a text field, if it may change. Tests use this to make sure that no field is forgotten. */
+export function kindOfText(message: string, field: string): 'name' | 'words' | undefined {
+  return TEXTS[message]?.[field];
+}
+
+/** The field numbers of names in serialized messages. */
+const TASK_NAMES: ReadonlySet<number> = new Set([2, 4]);
+const RESULT_NAMES: ReadonlySet<number> = new Set([2, 4, 6]);
+const TO = 2;
+const REQUESTER = 4;
+/** A field of `Result`. */
+const ERROR = 9;
+
+/**
+ * The only place where the names in a namespace are translated to those inside the cluster, and back.
+ *
+ * Incoming names must not include a namespace, so nobody can address anyone in another one. Outgoing names never
+ * include one. Names in the default namespace stay the same.
+ */
+export class Names {
+  private static readonly plain = new Names(DEFAULT_NAMESPACE);
+  // Shared by all namespaces, of which there may be thousands.
+  private static readonly scanner = new Scanner();
+  private static readonly writer = new ByteWriter(1024);
+  private static readonly known = new TextCache(65_536);
+  private static readonly addresses = new CheckedText('task.to', checkAddress, Names.known);
+  private static readonly requesters = new CheckedText('task.requester', checkAgentId, Names.known);
+  /** '' is the default namespace. */
+  readonly namespace: string;
+  private readonly mark: string;
+
+  private constructor(namespace: string) {
+    this.namespace = namespace;
+    this.mark = namespace + NAMESPACE_MARK;
+  }
+
+  /** The translator for that namespace. */
+  static of(namespace: string): Names {
+    return namespace === DEFAULT_NAMESPACE ? Names.plain : new Names(namespace);
+  }
+
+  get isDefault(): boolean {
+    return this === Names.plain;
+  }
+
+  /**
+   * The name inside the cluster.
+   *
+   * @throws HubError `invalid`, naming `field`, if `name` already includes a namespace.
+   */
+  enter(name: string, field: string): string {
+    if (name.includes(NAMESPACE_MARK)) {
+      throw new HubError('invalid', `${field}: must be Unicode text without control characters`, { field });
+    }
+    return name === '' ? name : qualified(this.namespace, name);
+  }
+
+  /** The name as it is in this namespace. */
+  leave(name: string): string {
+    return !this.isDefault && isIn(this.namespace, name) ? bareName(name) : name;
+  }
+
+  /** A text written by the broker, with names as they are in this namespace. */
+  words(text: string): string {
+    return this.isDefault ? text : text.replaceAll(this.mark, '');
+  }
+
+  /** The error with its message as it should read in this namespace. */
+  error(error: HubError): HubError {
+    if (this.isDefault || !error.message.includes(this.mark)) return error;
+    return new HubError(error.code, this.words(error.message), error);
+  }
+
+  /** Translates the names in a request or a frame in place. @throws HubError like {@link enter}. */
+  entering<T>(message: T): T {
+    if (isMessage(message)) change(message, 'name', (name, field) => this.enter(name, field));
+    return message;
+  }
+
+  /**
+   * Translates the names in an answer or a frame to those in this namespace. The result is a copy, except in the
+   * default namespace.
+   *
+   * @throws HubError `internal` if the message would reveal a name from another namespace.
+   */
+  leaving<T>(message: T): T {
+    if (!isMessage(message)) return message;
+    const schema = SCHEMAS.get(message.$typeName);
+    if (!schema) return message;
+    // Copied, because parts of the message may be stored elsewhere.
+    const said = this.isDefault ? message : clone(schema, message);
+    change(said, 'name', (name) => this.own(this.leave(name)));
+    if (!this.isDefault) change(said, 'words', (text) => this.words(text));
+    return said as T;
+  }
+
+  /**
+   * Writes the serialized `agenthub.v1.Task` in `bytes[start, end)` with its names translated to those inside the
+   * cluster.
+   *
+   * @throws HubError `invalid`, naming the field, if a name is invalid or the message is malformed.
+   */
+  enterTask(bytes: Uint8Array, start: number, end: number, writer: ByteWriter): void {
+    const { scanner, addresses, requesters } = Names;
+    let to: string | undefined;
+    let requester: string | undefined;
+    let rest = start;
+    scanner.open(bytes, start, end);
+    for (let at = start; scanner.next(); at = scanner.at) {
+      if (!TASK_NAMES.has(scanner.field)) continue;
+      writer.bytes(bytes, rest, at);
+      rest = scanner.at;
+      const isTo = scanner.field === TO;
+      scanner.expectBytes(isTo ? 'task.to' : 'task.requester');
+      const text = isTo ? addresses : requesters;
+      if (scanner.stop > scanner.start) text.set(bytes, scanner.start, scanner.stop);
+      const name = scanner.stop > scanner.start ? qualified(this.namespace, text.text) : '';
+      if (isTo) to = name;
+      else requester = name;
+    }
+    writer.bytes(bytes, rest, end);
+    if (to !== undefined) field(writer, TO, to);
+    if (requester !== undefined) field(writer, REQUESTER, requester);
+  }
+
+  /**
+   * Returns the serialized `Task` or `Result` in `bytes[start, end)` with names as they are in this namespace. The
+   * bytes are valid until the next call, for whichever namespace that is.
+   */
+  leaveBody(bytes: Uint8Array, start: number, end: number, isResult: boolean): Buffer {
+    const { scanner, writer, known } = Names;
+    const names = isResult ? RESULT_NAMES : TASK_NAMES;
+    writer.clear();
+    let rest = start;
+    scanner.open(bytes, start, end);
+    for (let at = start; scanner.next(); at = scanner.at) {
+      const isName = names.has(scanner.field);
+      if (!isName && !(isResult && scanner.field === ERROR)) continue;
+      writer.bytes(bytes, rest, at);
+      rest = scanner.at;
+      const text = isName
+        ? known.get(bytes, scanner.start, scanner.stop)
+        : textOf(asBuffer(bytes), scanner.start, scanner.stop);
+      field(writer, scanner.field, isName ? this.leave(text) : this.words(text));
+    }
+    writer.bytes(bytes, rest, end);
+    return writer.written();
+  }
+
+  private own(name: string): string {
+    if (!name.includes(NAMESPACE_MARK)) return name;
+    throw new HubError('internal', 'the answer would have told of another namespace; please report this');
+  }
+}
+
+function field(writer: ByteWriter, number: number, text: string): void {
+  writer.u8((number << 3) | 2);
+  writer.string(text);
+}
+
+function isMessage(value: unknown): value is Message {
+  return typeof value === 'object' && value !== null && '$typeName' in value;
+}
+
+/** Changes all texts of that kind in a message and its nested messages. */
+function change(
+  message: Message,
+  kind: 'name' | 'words',
+  changed: (text: string, field: string) => string,
+): void {
+  const schema = SCHEMAS.get(message.$typeName);
+  if (schema) changeIn(reflect(schema, message), kind, changed);
+}
+
+function changeIn(
+  message: ReflectMessage,
+  kind: 'name' | 'words',
+  changed: (text: string, field: string) => string,
+): void {
+  const texts = TEXTS[message.desc.typeName];
+  for (const one of message.fields) {
+    if (one.fieldKind === 'message') {
+      if (message.isSet(one)) changeIn(message.get(one), kind, changed);
+    } else if (one.fieldKind === 'list' && one.listKind === 'message') {
+      for (const item of message.get(one)) changeIn(item as ReflectMessage, kind, changed);
+    } else if (texts?.[one.name] === kind && one.fieldKind === 'scalar') {
+      const text = message.get(one) as string;
+      const other = text === '' ? text : changed(text, one.name);
+      if (other !== text) message.set(one, other);
+    }
+  }
+}

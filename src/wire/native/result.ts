@@ -1,0 +1,122 @@
+import { isUtf8 } from 'node:buffer';
+import { asBuffer, ByteWriter, textOf } from '../codec/bytes.ts';
+import type { Ranges } from './client-frame.ts';
+import { varintSize } from './client-frame.ts';
+import type { EchoScan } from './task-scan.ts';
+
+/** What a result says, apart from the payload and the fields that it repeats from its task. */
+export interface ResultEnding {
+  readonly to: string;
+  /** An `agenthub.v1.Outcome`. */
+  readonly outcome: number;
+  readonly executor: string;
+  readonly error: string;
+  readonly attempts: number;
+  /** Unix milliseconds. */
+  readonly finishedAtMs: number;
+}
+
+/** What a result says, apart from the payload. */
+export interface ResultFacts extends ResultEnding {
+  readonly taskId: string;
+  readonly type: string;
+  readonly requester: string;
+  readonly contextId: string;
+}
+
+/** A worker's answer, given by its positions in the bytes of its frame. */
+export interface ResultPayload {
+  readonly bytes: Uint8Array;
+  readonly payloadStart: number;
+  readonly payloadEnd: number;
+  readonly contentTypeStart: number;
+  readonly contentTypeEnd: number;
+  /** The headers, as serialized map entries. */
+  readonly headers: Ranges | undefined;
+}
+
+/** Content types of text, or none. */
+const TEXT = /^(text\/|$)|json/i;
+
+/**
+ * The size of an answer in bytes: payload, content type and headers. Each header counts with its tag and length, because
+ * there can be millions of tiny ones, and the log refuses too large a record.
+ */
+export function answerBytes(answer: Omit<ResultPayload, 'bytes'>): number {
+  const { payloadStart, payloadEnd, contentTypeStart, contentTypeEnd, headers } = answer;
+  let bytes = payloadEnd - payloadStart + contentTypeEnd - contentTypeStart;
+  for (let index = 0; index < (headers?.count ?? 0); index++) {
+    const length = headers!.end(index) - headers!.start(index);
+    bytes += 1 + varintSize(length) + length;
+  }
+  return bytes;
+}
+
+/** The payload of an answer if it is text, otherwise ''. */
+export function answerText(answer: ResultPayload): string {
+  const { bytes, payloadStart, payloadEnd, contentTypeStart, contentTypeEnd } = answer;
+  if (!TEXT.test(textOf(bytes, contentTypeStart, contentTypeEnd))) return '';
+  const payload = asBuffer(bytes).subarray(payloadStart, payloadEnd);
+  return isUtf8(payload) ? payload.toString() : '';
+}
+
+/** Encodes an `agenthub.v1.Result`. */
+export function encodeResult(facts: ResultFacts, answer: ResultPayload | undefined): Buffer {
+  const writer = new ByteWriter(256);
+  text(writer, 1, facts.taskId);
+  text(writer, 3, facts.type);
+  text(writer, 4, facts.requester);
+  text(writer, 13, facts.contextId);
+  writeEnding(writer, facts, answer);
+  return writer.take();
+}
+
+/** Writes the serialized `agenthub.v1.Result` for `task`, whose fields are copied without decoding them. */
+export function writeResult(
+  writer: ByteWriter,
+  task: Uint8Array,
+  echo: EchoScan,
+  ending: ResultEnding,
+  answer: ResultPayload | undefined,
+): void {
+  range(writer, 1, task, echo.idStart, echo.idEnd);
+  range(writer, 3, task, echo.typeStart, echo.typeEnd);
+  range(writer, 4, task, echo.requesterStart, echo.requesterEnd);
+  range(writer, 13, task, echo.contextStart, echo.contextEnd);
+  writeEnding(writer, ending, answer);
+}
+
+function writeEnding(writer: ByteWriter, ending: ResultEnding, answer: ResultPayload | undefined): void {
+  text(writer, 2, ending.to);
+  number(writer, 5, ending.outcome);
+  text(writer, 6, ending.executor);
+  text(writer, 9, ending.error);
+  number(writer, 10, ending.attempts);
+  number(writer, 11, Math.floor(ending.finishedAtMs));
+  if (!answer) return;
+  range(writer, 7, answer.bytes, answer.payloadStart, answer.payloadEnd);
+  range(writer, 8, answer.bytes, answer.contentTypeStart, answer.contentTypeEnd);
+  if (!answer.headers) return;
+  for (let index = 0; index < answer.headers.count; index++) {
+    range(writer, 12, answer.bytes, answer.headers.start(index), answer.headers.end(index));
+  }
+}
+
+function text(writer: ByteWriter, field: number, value: string): void {
+  if (value === '') return;
+  writer.u8((field << 3) | 2);
+  writer.string(value);
+}
+
+function number(writer: ByteWriter, field: number, value: number): void {
+  if (value === 0) return;
+  writer.u8(field << 3);
+  writer.varint(value);
+}
+
+function range(writer: ByteWriter, field: number, bytes: Uint8Array, start: number, end: number): void {
+  if (start === end) return;
+  writer.u8((field << 3) | 2);
+  writer.varint(end - start);
+  writer.bytes(bytes, start, end);
+}

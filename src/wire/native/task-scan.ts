@@ -1,0 +1,498 @@
+import { fnv1aText } from '../../std/hash/fnv1a.ts';
+import type { IdKey } from '../../std/hash/id-hash.ts';
+import { hashId } from '../../std/hash/id-hash.ts';
+import { bareName, isBroadcast } from '../../core/namespace.ts';
+import { BROADCAST, checkAgentId, checkMailbox, checkName } from '../../core/mailbox-name.ts';
+import { Flag, Kind } from '../../core/shard/task-table.ts';
+import type { Repeat } from '../../core/cron.ts';
+import { HubError } from '../../std/errors.ts';
+import { ByteWriter, textOf } from '../codec/bytes.ts';
+import type { Priority } from '../gen/agenthub/v1/task_pb.ts';
+import { entryHead } from '../records/entry.ts';
+import { checkEntry, checkUtf8, Scanner } from '../codec/scanner.ts';
+import { TRACEPARENT, TRACESTATE } from './trace-context.ts';
+import type { TextCache } from '../codec/text-cache.ts';
+import { isAscii } from '../codec/text-cache.ts';
+
+/** Field numbers of `agenthub.v1.Task`. */
+const TaskField = {
+  id: 1,
+  to: 2,
+  type: 3,
+  requester: 4,
+  priority: 5,
+  deadline: 6,
+  notBefore: 7,
+  maxAttempts: 8,
+  backoff: 9,
+  maxRun: 10,
+  contentType: 11,
+  headers: 12,
+  context: 13,
+  payload: 14,
+  delay: 15,
+  ttl: 16,
+  keepResult: 17,
+  repeat: 18,
+} as const;
+
+/** Maps `agenthub.v1.Priority` to a level. Level 4 is delivered first, 0 last. */
+const LEVEL = [1, 0, 1, 2, 3, 4];
+const PRIORITY: readonly Priority[] = [1, 2, 3, 4, 5];
+
+/** The `agenthub.v1.Priority` of a level. */
+export function priorityOf(level: number): Priority {
+  return PRIORITY[level] ?? 0;
+}
+
+/**
+ * Reads those fields of a serialized `agenthub.v1.Task` that the broker needs, but never the payload.
+ *
+ * A single object is reused for all tasks. It remembers texts that it has checked, which saves most of the work when a
+ * batch goes to one mailbox.
+ */
+export class TaskScan {
+  mailbox = '';
+  type = '';
+  requester = '';
+  readonly head = entryHead(Kind.task, 1);
+  /** Milliseconds to wait after the task was accepted. */
+  delay = 0;
+  /** Milliseconds after it was accepted until it expires; 0: {@link head} says when. */
+  ttl = 0;
+  /** Only of a schedule. Not checked yet, see `checkRepeat`. */
+  repeat: Repeat = NEVER;
+  /** FNV-1a-32 of the mailbox, which determines its shard. */
+  mailboxHash = 0;
+  /** The position of the id. Empty if there is none. */
+  idStart = 0;
+  idEnd = 0;
+  private readonly key: IdKey;
+  private readonly scanner = new Scanner();
+  private readonly entry = new Scanner();
+  private readonly mailboxes: CheckedText;
+  private readonly types: CheckedText;
+  private readonly requesters: CheckedText;
+  private readonly qualified: boolean;
+
+  /**
+   * @param key the log's key for hashing ids.
+   * @param known shares its texts with others that read them.
+   * @param qualified whether names include their namespace, as inside the cluster. Otherwise they must not.
+   */
+  constructor(key: IdKey, known: TextCache, qualified = false) {
+    this.key = key;
+    this.qualified = qualified;
+    const inside = (check: typeof checkAddress) =>
+      qualified ? (text: string, field: string) => check(bareName(text), field) : check;
+    this.mailboxes = new CheckedText('task.to', inside(checkAddress), known);
+    this.types = new CheckedText('task.type', checkName, known);
+    this.requesters = new CheckedText('task.requester', inside(checkAgentId), known);
+  }
+
+  /**
+   * Reads and checks the task in `bytes[start, end)`.
+   *
+   * @throws HubError `invalid`, naming the field.
+   */
+  read(bytes: Uint8Array, start: number, end: number): void {
+    const { scanner, head } = this;
+    let toStart = 0;
+    let toEnd = 0;
+    let typeStart = 0;
+    let typeEnd = 0;
+    let requesterStart = 0;
+    let requesterEnd = 0;
+    this.idStart = 0;
+    this.idEnd = 0;
+    head.flags = 0;
+    head.priority = 1;
+    head.maxAttempts = 0;
+    head.deadline = 0;
+    head.notBefore = 0;
+    this.delay = 0;
+    this.ttl = 0;
+    let repeats = false;
+    scanner.open(bytes, start, end);
+    while (scanner.next()) {
+      switch (scanner.field) {
+        case TaskField.id:
+          scanner.expectBytes('task.id');
+          this.idStart = scanner.start;
+          this.idEnd = scanner.stop;
+          break;
+        case TaskField.to:
+          scanner.expectBytes('task.to');
+          toStart = scanner.start;
+          toEnd = scanner.stop;
+          break;
+        case TaskField.type:
+          scanner.expectBytes('task.type');
+          typeStart = scanner.start;
+          typeEnd = scanner.stop;
+          break;
+        case TaskField.requester:
+          scanner.expectBytes('task.requester');
+          requesterStart = scanner.start;
+          requesterEnd = scanner.stop;
+          break;
+        case TaskField.priority: {
+          scanner.expectVarint('task.priority');
+          const level = LEVEL[scanner.value];
+          if (level === undefined) throw bad('task.priority', 'is not a known priority; use 0 to 5');
+          head.priority = level;
+          break;
+        }
+        case TaskField.deadline:
+          scanner.expectVarint('task.deadline_ms');
+          head.deadline = time(scanner.value, 'task.deadline_ms');
+          break;
+        case TaskField.notBefore:
+          scanner.expectVarint('task.not_before_ms');
+          head.notBefore = time(scanner.value, 'task.not_before_ms');
+          break;
+        case TaskField.delay:
+          scanner.expectVarint('task.delay_ms');
+          this.delay = duration(scanner.value, 'task.delay_ms');
+          break;
+        case TaskField.ttl:
+          scanner.expectVarint('task.ttl_ms');
+          this.ttl = duration(scanner.value, 'task.ttl_ms');
+          break;
+        case TaskField.maxAttempts:
+          scanner.expectVarint('task.max_attempts');
+          if (scanner.value > 255) throw bad('task.max_attempts', 'must be at most 255');
+          head.maxAttempts = scanner.value;
+          break;
+        case TaskField.maxRun:
+          scanner.expectVarint('task.max_run_ms');
+          if (scanner.value > 0) head.flags |= Flag.runLimit;
+          break;
+        case TaskField.backoff:
+          scanner.expectVarint('task.backoff_ms');
+          break;
+        case TaskField.keepResult:
+          scanner.expectVarint('task.keep_result');
+          break;
+        case TaskField.repeat:
+          scanner.expectBytes('task.repeat');
+          this.repeat = readRepeat(
+            this.entry,
+            bytes,
+            scanner.start,
+            scanner.stop,
+            repeats ? this.repeat : NEVER,
+          );
+          repeats = true;
+          break;
+        // The broker does not use these fields, but if a receiver could not decode the task, its session would end.
+        case TaskField.contentType:
+          scanner.expectBytes('task.content_type');
+          checkUtf8(bytes, scanner.start, scanner.stop, 'task.content_type');
+          break;
+        case TaskField.headers:
+          scanner.expectBytes('task.headers');
+          checkEntry(this.entry, bytes, scanner.start, scanner.stop, 'task.headers');
+          break;
+        case TaskField.context:
+          scanner.expectBytes('task.context_id');
+          checkUtf8(bytes, scanner.start, scanner.stop, 'task.context_id');
+          if (scanner.stop - scanner.start > MAX_CONTEXT_BYTES)
+            throw bad('task.context_id', `must have at most ${MAX_CONTEXT_BYTES} bytes`);
+          break;
+        case TaskField.payload:
+          scanner.expectBytes('task.payload');
+          break;
+        default:
+      }
+    }
+    if (toEnd === toStart)
+      throw bad('task.to', 'must not be empty; name an agent, a capability (type:…), or *');
+    if (this.idEnd - this.idStart > MAX_ID_BYTES)
+      throw bad('task.id', `must have at most ${MAX_ID_BYTES} bytes`);
+    checkUtf8(bytes, this.idStart, this.idEnd, 'task.id');
+    this.mailboxes.set(bytes, toStart, toEnd);
+    this.mailbox = this.mailboxes.text;
+    const forAll = this.qualified ? isBroadcast(this.mailbox) : this.mailbox === BROADCAST;
+    head.kind = forAll ? Kind.broadcast : Kind.task;
+    if (repeats) this.checkSchedule();
+    this.type = '';
+    if (typeEnd > typeStart) {
+      this.types.set(bytes, typeStart, typeEnd);
+      this.type = this.types.text;
+    }
+    this.requester = '';
+    if (requesterEnd > requesterStart) {
+      head.flags |= Flag.answers;
+      this.requesters.set(bytes, requesterStart, requesterEnd);
+      this.requester = this.requesters.text;
+    }
+    hashId(bytes, this.idStart, this.idEnd, this.key, head.hash);
+    this.mailboxHash = this.mailboxes.hash;
+    head.hash[0] = head.hash[0]! ^ this.mailboxHash;
+  }
+
+  /** Makes the task a schedule, if what else it says allows that. */
+  private checkSchedule(): void {
+    const { head } = this;
+    if (head.kind === Kind.broadcast) throw bad('task.repeat', 'is not possible for a task to everybody');
+    if (head.deadline > 0)
+      throw bad('task.deadline_ms', 'is not possible with repeat; ttl_ms is, for each run');
+    if (head.notBefore > 0) throw bad('task.not_before_ms', 'is not possible with repeat');
+    if (this.delay > 0) throw bad('task.delay_ms', 'is not possible with repeat');
+    if (this.idEnd - this.idStart > MAX_SCHEDULE_ID_BYTES)
+      throw bad('task.id', `must have at most ${MAX_SCHEDULE_ID_BYTES} bytes if the task repeats`);
+    head.kind = Kind.schedule;
+  }
+}
+
+const NEVER: Repeat = { cron: '', timeZone: '' };
+
+/** Reads an `agenthub.v1.Repeat`. What it does not say is as `before`: in protobuf, repeated messages are merged. */
+function readRepeat(
+  scanner: Scanner,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  before: Repeat = NEVER,
+): Repeat {
+  let { cron, timeZone } = before;
+  scanner.open(bytes, start, end);
+  while (scanner.next()) {
+    if (scanner.field > 2) continue;
+    const field = scanner.field === 1 ? 'task.repeat.cron' : 'task.repeat.time_zone';
+    scanner.expectBytes(field);
+    checkUtf8(bytes, scanner.start, scanner.stop, field);
+    const text = textOf(bytes, scanner.start, scanner.stop);
+    if (scanner.field === 1) cron = text;
+    else timeZone = text;
+  }
+  return { cron, timeZone };
+}
+
+/** The id of a schedule leaves room for the time that the ids of its runs have in addition. */
+const MAX_SCHEDULE_ID_BYTES = 200;
+
+/** The task that a schedule makes: the same, with this id, and once. */
+export function runOf(schedule: Uint8Array, id: string): Buffer {
+  return withId(...whole(without(schedule, [TaskField.id, TaskField.repeat])), id);
+}
+
+/** Whether two schedules say the same, whoever has published them in whatever trace. */
+export function isSameSchedule(one: Uint8Array, other: Uint8Array): boolean {
+  return without(one, []).equals(without(other, []));
+}
+
+/** The task without these fields, and without the trace in which it was published. */
+function without(task: Uint8Array, fields: readonly number[]): Buffer {
+  const scanner = new Scanner();
+  const writer = new ByteWriter(task.length);
+  scanner.open(task, 0, task.length);
+  for (let from = 0; scanner.next(); from = scanner.at) {
+    const { field, start, stop } = scanner;
+    // The name of a header comes first, after its tag and length.
+    const nameEnd = Math.min(stop, start + 2 + task[start + 1]!);
+    const header = field === TaskField.headers ? textOf(task, start + 2, nameEnd) : '';
+    const isLeftOut = header === TRACEPARENT || header === TRACESTATE || fields.includes(field);
+    if (!isLeftOut) writer.bytes(task, from, scanner.at);
+  }
+  return writer.take();
+}
+
+function whole(bytes: Uint8Array): [Uint8Array, number, number] {
+  return [bytes, 0, bytes.length];
+}
+
+/** The maximum length of a context id, in bytes of UTF-8. It is limited because results repeat it. */
+const MAX_CONTEXT_BYTES = 1024;
+
+/** The maximum length of a task id, in bytes of UTF-8. */
+export const MAX_ID_BYTES = 256;
+
+/** The 128-bit hash of an id in that mailbox. Two tasks with the same hash are the same task. */
+export function taskHash(key: IdKey, mailbox: string, id: string, out: Uint32Array): void {
+  const bytes = Buffer.from(id);
+  hashId(bytes, 0, bytes.length, key, out);
+  out[0] = out[0]! ^ fnv1aText(mailbox);
+}
+
+/** The first word of {@link taskHash} if the same id is sent to another mailbox. */
+export function rehashed(word: number, from: string, to: string): number {
+  return (word ^ fnv1aText(from) ^ fnv1aText(to)) >>> 0;
+}
+
+/** The fields of a task that are rarely needed: when it fails or ends, or when somebody looks at it. */
+export interface TaskFacts {
+  readonly id: string;
+  readonly to: string;
+  readonly type: string;
+  readonly requester: string;
+  readonly backoffMs: number;
+  readonly delayMs: number;
+  readonly maxRunMs: number;
+  readonly contextId: string;
+  readonly contentType: string;
+  /** Only of a schedule. */
+  readonly repeat: Repeat | undefined;
+  readonly ttlMs: number;
+}
+
+/** Reads {@link TaskFacts} from a serialized task, which was checked when it was accepted. */
+export function taskFacts(bytes: Uint8Array): TaskFacts {
+  const scanner = new Scanner();
+  const facts = {
+    id: '',
+    to: '',
+    type: '',
+    requester: '',
+    backoffMs: 0,
+    delayMs: 0,
+    maxRunMs: 0,
+    contextId: '',
+    contentType: '',
+    repeat: undefined as Repeat | undefined,
+    ttlMs: 0,
+  };
+  scanner.open(bytes, 0, bytes.length);
+  while (scanner.next()) {
+    const { field, start, stop } = scanner;
+    if (field === TaskField.id) facts.id = textOf(bytes, start, stop);
+    else if (field === TaskField.to) facts.to = textOf(bytes, start, stop);
+    else if (field === TaskField.type) facts.type = textOf(bytes, start, stop);
+    else if (field === TaskField.requester) facts.requester = textOf(bytes, start, stop);
+    else if (field === TaskField.backoff) facts.backoffMs = scanner.value;
+    else if (field === TaskField.delay) facts.delayMs = scanner.value;
+    else if (field === TaskField.maxRun) facts.maxRunMs = scanner.value;
+    else if (field === TaskField.context) facts.contextId = textOf(bytes, start, stop);
+    else if (field === TaskField.contentType) facts.contentType = textOf(bytes, start, stop);
+    else if (field === TaskField.ttl) facts.ttlMs = scanner.value;
+    else if (field === TaskField.repeat)
+      facts.repeat = readRepeat(new Scanner(), bytes, start, stop, facts.repeat);
+  }
+  return facts;
+}
+
+/** Finds the fields of a serialized task that matter for its result. A single object is reused for all tasks. */
+export class EchoScan {
+  idStart = 0;
+  idEnd = 0;
+  typeStart = 0;
+  typeEnd = 0;
+  requesterStart = 0;
+  requesterEnd = 0;
+  contextStart = 0;
+  contextEnd = 0;
+  /** Whether the result is to be kept. */
+  keeps = false;
+  private readonly scanner = new Scanner();
+
+  /** Reads the task in `bytes[start, end)`, which was checked when it was accepted. */
+  read(bytes: Uint8Array, start: number, end: number): void {
+    const { scanner } = this;
+    this.idStart = this.idEnd = 0;
+    this.typeStart = this.typeEnd = 0;
+    this.requesterStart = this.requesterEnd = 0;
+    this.contextStart = this.contextEnd = 0;
+    this.keeps = false;
+    scanner.open(bytes, start, end);
+    while (scanner.next()) {
+      switch (scanner.field) {
+        case TaskField.id:
+          this.idStart = scanner.start;
+          this.idEnd = scanner.stop;
+          break;
+        case TaskField.type:
+          this.typeStart = scanner.start;
+          this.typeEnd = scanner.stop;
+          break;
+        case TaskField.requester:
+          this.requesterStart = scanner.start;
+          this.requesterEnd = scanner.stop;
+          break;
+        case TaskField.context:
+          this.contextStart = scanner.start;
+          this.contextEnd = scanner.stop;
+          break;
+        case TaskField.keepResult:
+          this.keeps = scanner.value !== 0;
+          break;
+        default:
+      }
+    }
+  }
+}
+
+/** Appends an id to a task that was published without one. In protobuf, the last value of a field counts. */
+export function withId(task: Uint8Array, start: number, end: number, id: string): Buffer {
+  const writer = new ByteWriter(end - start + id.length + 4);
+  writer.bytes(task, start, end);
+  writeId(writer, id);
+  return writer.take();
+}
+
+function writeId(writer: ByteWriter, id: string): void {
+  writer.u8((TaskField.id << 3) | 2);
+  writer.varint(Buffer.byteLength(id));
+  writer.utf8(id);
+}
+
+/** Checks the texts of a field, and remembers the valid ones. */
+export class CheckedText {
+  text = '';
+  /** FNV-1a-32 of the text. */
+  hash = 0;
+  private readonly known: TextCache;
+  private readonly field: string;
+  private readonly check: (text: string, field: string) => void;
+  /** Marks the texts that have passed the check. */
+  private readonly valid: number;
+
+  constructor(field: string, check: (text: string, field: string) => void, known: TextCache) {
+    this.field = field;
+    this.check = check;
+    this.known = known;
+    this.valid = known.newMark();
+  }
+
+  /** Reads the text in `bytes[start, end)`, and checks it unless it is known to be valid. */
+  set(bytes: Uint8Array, start: number, end: number): void {
+    // Most tasks of a batch go to the same mailbox.
+    if (isAscii(this.text, bytes, start, end)) return;
+    const { known } = this;
+    let text = known.find(bytes, start, end);
+    if (text === undefined) {
+      checkUtf8(bytes, start, end, this.field);
+      text = known.get(bytes, start, end);
+    }
+    if (!known.isMarked(this.valid)) {
+      this.check(text, this.field);
+      known.mark(this.valid);
+    }
+    this.text = text;
+    this.hash = known.hash;
+  }
+}
+
+/** Allows only agents, capabilities and broadcasts. Only the broker may write to other mailboxes. */
+export function checkAddress(mailbox: string, field: string): void {
+  checkMailbox(mailbox, field);
+  if (mailbox.startsWith('reply:') || mailbox.startsWith('dead:')) {
+    throw bad(field, `must be an agent, a capability (type:…) or *; only the broker writes to ${mailbox}`);
+  }
+}
+
+/** The last moment that a Date can hold, in Unix milliseconds. */
+export const LAST_MS = 8.64e15;
+
+function time(value: number, field: string, advice = 'must be Unix milliseconds'): number {
+  if (value > LAST_MS) throw bad(field, advice);
+  return value;
+}
+
+function duration(value: number, field: string): number {
+  return time(value, field, 'must be milliseconds, and not negative');
+}
+
+function bad(field: string, what: string): HubError {
+  return new HubError('invalid', `${field} ${what}`, { field });
+}

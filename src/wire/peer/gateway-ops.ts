@@ -1,0 +1,267 @@
+import { sessionOf, writeSession } from '../records/entry.ts';
+import type { Lease, LeaseName } from '../native/lease.ts';
+import { OpsReader, OpsWriter } from './ops.ts';
+
+/**
+ * What an edge tells an owner about its sessions: a sequence of operations. Each is a code (`u8`), followed by the
+ * fields in the order of the arguments, little-endian. Texts and embedded messages are preceded by their length, lists
+ * by their count, in 32 bits.
+ */
+const Op = {
+  session: 1,
+  attach: 2,
+  detach: 3,
+  window: 4,
+  pause: 5,
+  reported: 6,
+  settle: 7,
+  extend: 8,
+  progress: 9,
+  reconcile: 10,
+  gone: 11,
+  taken: 12,
+  moved: 13,
+} as const;
+
+/** A session's attachment to a mailbox, as the mailbox's owner needs to know it. */
+export interface RelayedAttachment {
+  /** The number that the client gave it. */
+  readonly number: number;
+  readonly mailbox: string;
+  /** The shard that the mailbox lives in, as far as the edge knows. */
+  readonly shard: number;
+  readonly agent: string;
+  readonly listener: boolean;
+  /** 0 means adaptive. */
+  readonly window: number;
+  readonly maxWindow: number;
+  readonly types: readonly string[];
+  readonly taskIds: readonly string[];
+  /** Unix milliseconds. */
+  readonly attachedAt: number;
+}
+
+/** A session that an edge keeps. */
+export interface RelayedSession {
+  /** 16 hexadecimal digits. */
+  readonly id: string;
+  readonly incarnation: number;
+  /** What the client calls itself, for people. */
+  readonly client: string;
+}
+
+/**
+ * Receives what an edge says. `ref` is the number that the edge gave the session when it introduced it on this link.
+ * Bytes and leases are valid only during the call.
+ */
+export interface EdgeVisitor {
+  /** Introduces a session that the edge keeps, as `ref`. Sent again when its client has reconnected. */
+  session(ref: number, session: RelayedSession): void;
+  attach(ref: number, attachment: RelayedAttachment): void;
+  detach(ref: number, number: number): void;
+  /** The client wants another window; 0 means adaptive. */
+  window(ref: number, number: number, window: number): void;
+  /** Pauses deliveries to the session, or resumes them. */
+  pause(ref: number, paused: boolean): void;
+  /** The edge has told the owner of that epoch everything it knows about the shard. */
+  reported(shard: number, revision: number, counter: number): void;
+  /** A serialized `agenthub.v1.Settlement` in `bytes[start, end)`. The answer repeats `call`. */
+  settle(ref: number, call: number, bytes: Buffer, start: number, end: number): void;
+  /** Renews the time that the task may run; 0 means the task's own limit. */
+  extend(ref: number, lease: Lease, runMs: number): void;
+  /** A serialized `agenthub.v1.ProgressUpdate` in `bytes[start, end)`. */
+  progress(ref: number, bytes: Buffer, start: number, end: number): void;
+  /**
+   * Lists all leases that the session holds in that shard. Any other lease that the owner gave it never arrived. The
+   * owner answers with `OwnerVisitor.reconciled` and the same `call`.
+   */
+  reconcile(ref: number, shard: number, call: number, leases: readonly LeaseName[]): void;
+  /** The session has received that many copies through a listener. */
+  taken(ref: number, number: number, count: number): void;
+  /** The session won't come back. `counts`: it was lost; otherwise, it has handed back all its tasks. */
+  gone(ref: number, counts: boolean): void;
+  /** The session has moved to another edge, which will introduce it. Until then it counts as lost. */
+  moved(ref: number): void;
+}
+
+/** Writes what {@link EdgeVisitor} receives, directly into the outgoing bytes. */
+export class EdgeOps extends OpsWriter {
+  session(ref: number, { id, incarnation, client }: RelayedSession): void {
+    this.op(Op.session, ref);
+    writeSession(this.writer, id);
+    this.writer.u32(incarnation);
+    this.writer.longText(client);
+    this.end();
+  }
+
+  attach(ref: number, attachment: RelayedAttachment): void {
+    const { writer } = this;
+    this.op(Op.attach, ref);
+    writer.u32(attachment.number);
+    writer.longText(attachment.mailbox);
+    writer.u16(attachment.shard);
+    writer.longText(attachment.agent);
+    writer.u8(attachment.listener ? 1 : 0);
+    writer.u32(attachment.window);
+    writer.u32(attachment.maxWindow);
+    this.texts(attachment.types);
+    this.texts(attachment.taskIds);
+    writer.f64(attachment.attachedAt);
+    this.end();
+  }
+
+  detach(ref: number, number: number): void {
+    this.op(Op.detach, ref);
+    this.writer.u32(number);
+    this.end();
+  }
+
+  window(ref: number, number: number, window: number): void {
+    this.op(Op.window, ref);
+    this.writer.u32(number);
+    this.writer.u32(window);
+    this.end();
+  }
+
+  pause(ref: number, paused: boolean): void {
+    this.op(Op.pause, ref);
+    this.writer.u8(paused ? 1 : 0);
+    this.end();
+  }
+
+  reported(shard: number, revision: number, counter: number): void {
+    this.writer.u8(Op.reported);
+    this.writer.u16(shard);
+    this.writer.u48(revision);
+    this.writer.u32(counter);
+    this.end();
+  }
+
+  settle(ref: number, call: number, bytes: Uint8Array, start: number, end: number): void {
+    this.op(Op.settle, ref);
+    this.writer.u32(call);
+    this.message(bytes, start, end);
+    this.end();
+  }
+
+  extend(ref: number, lease: LeaseName, runMs: number): void {
+    this.op(Op.extend, ref);
+    this.lease(lease);
+    this.writer.u32(runMs);
+    this.end();
+  }
+
+  progress(ref: number, bytes: Uint8Array, start: number, end: number): void {
+    this.op(Op.progress, ref);
+    this.message(bytes, start, end);
+    this.end();
+  }
+
+  reconcile(ref: number, shard: number, call: number, leases: readonly LeaseName[]): void {
+    this.op(Op.reconcile, ref);
+    this.writer.u16(shard);
+    this.writer.u32(call);
+    this.writer.u32(leases.length);
+    for (const lease of leases) this.lease(lease);
+    this.end();
+  }
+
+  taken(ref: number, number: number, count: number): void {
+    this.op(Op.taken, ref);
+    this.writer.u32(number);
+    this.writer.u32(count);
+    this.end();
+  }
+
+  gone(ref: number, counts: boolean): void {
+    this.op(Op.gone, ref);
+    this.writer.u8(counts ? 1 : 0);
+    this.end();
+  }
+
+  moved(ref: number): void {
+    this.op(Op.moved, ref);
+    this.end();
+  }
+
+  private texts(texts: readonly string[]): void {
+    this.writer.u32(texts.length);
+    for (const text of texts) this.writer.longText(text);
+  }
+}
+
+/** Reads what {@link EdgeOps} wrote. */
+export class EdgeOpsReader extends OpsReader<EdgeVisitor> {
+  constructor() {
+    super('what an edge broker says');
+  }
+
+  protected next(code: number, to: EdgeVisitor): void {
+    const { reader } = this;
+    switch (code) {
+      case Op.settle: {
+        const ref = reader.u32();
+        const call = reader.u32();
+        const from = this.message();
+        return to.settle(ref, call, reader.bytes, from, reader.at);
+      }
+      case Op.session:
+        return to.session(reader.u32(), {
+          id: sessionOf(reader.u32(), reader.u32()),
+          incarnation: reader.u32(),
+          client: reader.longText(),
+        });
+      case Op.attach:
+        return to.attach(reader.u32(), this.attachment());
+      case Op.detach:
+        return to.detach(reader.u32(), reader.u32());
+      case Op.window:
+        return to.window(reader.u32(), reader.u32(), reader.u32());
+      case Op.pause:
+        return to.pause(reader.u32(), reader.u8() === 1);
+      case Op.reported:
+        return to.reported(reader.u16(), reader.u48(), reader.u32());
+      case Op.extend:
+        return to.extend(reader.u32(), this.lease(), reader.u32());
+      case Op.progress: {
+        const ref = reader.u32();
+        const from = this.message();
+        return to.progress(ref, reader.bytes, from, reader.at);
+      }
+      case Op.reconcile:
+        return to.reconcile(reader.u32(), reader.u16(), reader.u32(), this.leases());
+      case Op.gone:
+        // An earlier version says 2 if it blames a task of another broker.
+        return to.gone(reader.u32(), reader.u8() > 0);
+      case Op.taken:
+        return to.taken(reader.u32(), reader.u32(), reader.u32());
+      case Op.moved:
+        return to.moved(reader.u32());
+      default:
+        throw reader.corrupt(`has the unknown operation ${code}`);
+    }
+  }
+
+  /** The order of the properties is the order in which they are read. */
+  private attachment(): RelayedAttachment {
+    const { reader } = this;
+    return {
+      number: reader.u32(),
+      mailbox: reader.longText(),
+      shard: reader.u16(),
+      agent: reader.longText(),
+      listener: reader.u8() === 1,
+      window: reader.u32(),
+      maxWindow: reader.u32(),
+      types: this.texts(),
+      taskIds: this.texts(),
+      attachedAt: reader.f64(),
+    };
+  }
+
+  private texts(): string[] {
+    const texts: string[] = [];
+    for (let left = this.reader.u32(); left > 0; left--) texts.push(this.reader.longText());
+    return texts;
+  }
+}

@@ -1,0 +1,183 @@
+import type { HubError } from '../../std/errors.ts';
+import { Delivery } from '../native/delivery.ts';
+import { readError, writeError } from './error-record.ts';
+import type { Lease, LeaseName } from '../native/lease.ts';
+import { OpsReader, OpsWriter } from './ops.ts';
+
+/**
+ * What an owner tells an edge: a sequence of operations. Each is a code (`u8`), followed by the fields in the order of
+ * the arguments, little-endian. Texts and embedded messages are preceded by their length in 32 bits.
+ */
+const Op = {
+  deliver: 1,
+  reconciled: 2,
+  ended: 3,
+  kept: 4,
+  abort: 5,
+  tell: 6,
+  settled: 7,
+  refused: 8,
+  attached: 9,
+  replaced: 10,
+} as const;
+
+const Flag = { lease: 1, result: 2 } as const;
+
+/**
+ * Receives what an owner says. `ref` is the number that the edge gave the session. Bytes and leases are valid only
+ * during the call.
+ */
+export interface OwnerVisitor {
+  deliver(ref: number, delivery: Delivery): void;
+  /**
+   * The owner has processed the session's list of its leases in that shard. Deliveries that it sent before this no
+   * longer count.
+   */
+  reconciled(ref: number, shard: number, call: number): void;
+  /** The session's lease has ended. */
+  ended(ref: number, lease: Lease): void;
+  /** The owner confirms a lease that the session already held. */
+  kept(ref: number, lease: Lease): void;
+  /** The session has lost the lease, and its worker must stop. */
+  abort(ref: number, lease: Lease, reason: string): void;
+  /** A serialized `agenthub.v1.Progress` in `bytes[start, end)`, about a task that the session's agent requested. */
+  tell(ref: number, bytes: Buffer, start: number, end: number): void;
+  /** `count` settlements, beginning with the call `first`, have become as durable as the log makes them. */
+  settled(first: number, count: number): void;
+  /** The owner refused a settlement. */
+  refused(call: number, error: HubError): void;
+  attached(ref: number, attachment: number): void;
+  /** The owner knows a later incarnation of the session, so this one is no longer valid. */
+  replaced(ref: number, incarnation: number): void;
+}
+
+/** Writes what {@link OwnerVisitor} receives, directly into the outgoing bytes. */
+export class OwnerOps extends OpsWriter {
+  deliver(
+    ref: number,
+    { attachment, lease, attempt, acceptedMs, isResult, bytes, start, end }: Delivery,
+  ): void {
+    const { writer } = this;
+    this.op(Op.deliver, ref);
+    writer.u32(attachment);
+    writer.u8((lease ? Flag.lease : 0) | (isResult ? Flag.result : 0));
+    writer.u16(attempt);
+    writer.f64(acceptedMs);
+    if (lease) this.lease(lease);
+    this.message(bytes, start, end);
+    this.end();
+  }
+
+  reconciled(ref: number, shard: number, call: number): void {
+    this.op(Op.reconciled, ref);
+    this.writer.u16(shard);
+    this.writer.u32(call);
+    this.end();
+  }
+
+  ended(ref: number, lease: LeaseName): void {
+    this.op(Op.ended, ref);
+    this.lease(lease);
+    this.end();
+  }
+
+  kept(ref: number, lease: LeaseName): void {
+    this.op(Op.kept, ref);
+    this.lease(lease);
+    this.end();
+  }
+
+  abort(ref: number, lease: LeaseName, reason: string): void {
+    this.op(Op.abort, ref);
+    this.lease(lease);
+    this.writer.longText(reason);
+    this.end();
+  }
+
+  tell(ref: number, bytes: Uint8Array, start: number, end: number): void {
+    this.op(Op.tell, ref);
+    this.message(bytes, start, end);
+    this.end();
+  }
+
+  settled(first: number, count: number): void {
+    this.writer.u8(Op.settled);
+    this.writer.u32(first);
+    this.writer.u32(count);
+    this.end();
+  }
+
+  refused(call: number, error: HubError): void {
+    this.writer.u8(Op.refused);
+    this.writer.u32(call);
+    writeError(this.writer, error);
+    this.end();
+  }
+
+  attached(ref: number, attachment: number): void {
+    this.op(Op.attached, ref);
+    this.writer.u32(attachment);
+    this.end();
+  }
+
+  replaced(ref: number, incarnation: number): void {
+    this.op(Op.replaced, ref);
+    this.writer.u32(incarnation);
+    this.end();
+  }
+}
+
+/** Reads what {@link OwnerOps} wrote. */
+export class OwnerOpsReader extends OpsReader<OwnerVisitor> {
+  private readonly delivery = new Delivery();
+
+  constructor() {
+    super('what an owner broker says');
+  }
+
+  protected next(code: number, to: OwnerVisitor): void {
+    const { reader } = this;
+    switch (code) {
+      case Op.deliver:
+        return this.deliver(to);
+      case Op.reconciled:
+        return to.reconciled(reader.u32(), reader.u16(), reader.u32());
+      case Op.ended:
+        return to.ended(reader.u32(), this.lease());
+      case Op.kept:
+        return to.kept(reader.u32(), this.lease());
+      case Op.abort:
+        return to.abort(reader.u32(), this.lease(), reader.longText());
+      case Op.tell: {
+        const ref = reader.u32();
+        const from = this.message();
+        return to.tell(ref, reader.bytes, from, reader.at);
+      }
+      case Op.settled:
+        return to.settled(reader.u32(), reader.u32());
+      case Op.refused:
+        return to.refused(reader.u32(), readError(reader));
+      case Op.attached:
+        return to.attached(reader.u32(), reader.u32());
+      case Op.replaced:
+        return to.replaced(reader.u32(), reader.u32());
+      default:
+        throw reader.corrupt(`has the unknown operation ${code}`);
+    }
+  }
+
+  private deliver(to: OwnerVisitor): void {
+    const { reader, delivery } = this;
+    const ref = reader.u32();
+    delivery.attachment = reader.u32();
+    const flags = reader.u8();
+    delivery.attempt = reader.u16();
+    delivery.acceptedMs = reader.f64();
+    delivery.lease = (flags & Flag.lease) !== 0 ? this.lease() : undefined;
+    delivery.isResult = (flags & Flag.result) !== 0;
+    delivery.bytes = reader.bytes;
+    delivery.start = this.message();
+    delivery.end = reader.at;
+    to.deliver(ref, delivery);
+  }
+}

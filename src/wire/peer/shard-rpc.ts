@@ -1,0 +1,30 @@
+import { ByteWriter } from '../codec/bytes.ts';
+import { SpanReader } from '../codec/bounded-reader.ts';
+
+/** A question or an answer between brokers, with the shards that it concerns. */
+export interface ShardQuestionParts {
+  readonly shards: readonly number[];
+  readonly body: Buffer;
+}
+
+/** Encodes it as `u16 count | u16 shard … | body`, little-endian. */
+export function writeShardQuestion(shards: readonly number[], body: Uint8Array): Buffer {
+  const writer = new ByteWriter(2 + 2 * shards.length + body.length);
+  writer.u16(shards.length);
+  for (const shard of shards) writer.u16(shard);
+  writer.bytes(body);
+  return writer.take();
+}
+
+/**
+ * The inverse of {@link writeShardQuestion}. The body is a view of `bytes`.
+ *
+ * @throws HubError `corrupt` if the bytes end too early.
+ */
+export function readShardQuestion(bytes: Buffer): ShardQuestionParts {
+  const reader = new SpanReader('a question of another broker');
+  reader.open(bytes, 0, bytes.length);
+  const shards: number[] = [];
+  for (let left = reader.u16(); left > 0; left--) shards.push(reader.u16());
+  return { shards, body: bytes.subarray(reader.at) };
+}

@@ -1,0 +1,269 @@
+import { Flag, Kind } from '../../core/shard/task-table.ts';
+import { HubError } from '../../std/errors.ts';
+import type { ByteReader } from '../codec/bytes.ts';
+import { asBuffer, ByteWriter } from '../codec/bytes.ts';
+
+/**
+ * The version of records with a schedule, which an older broker would deliver like a task. All others have version 1. A
+ * record is written only when the level of the cluster is at least its version.
+ */
+export const SCHEDULE_VERSION = 2;
+/** The latest version of records that this code reads. */
+const RECORD_VERSION = SCHEDULE_VERSION;
+
+/**
+ * The size of an entry's header. An entry is one task in a record of the log, little-endian, with these byte offsets:
+ * ```
+ * 0 u32 length of the entry | 4 u16 mailbox (a name) | 6 u16 type (a name) | 8 u8 kind | 9 u8 priority |
+ * 10 u8 flags | 11 u8 max attempts (0: default) | 12 16 bytes id hash | 28 8 bytes origin session |
+ * 36 f64 deadline (if Flag.deadline) | f64 not before (if Flag.delay) | the envelope, untouched
+ * ```
+ */
+export const ENTRY_HEADER = 36;
+/** The offset of the id hash in an entry. */
+export const ID_HASH = 12;
+
+/** The properties of an entry that the broker uses. They are followed by the envelope as it was received. */
+export interface EntryHead {
+  kind: number;
+  priority: number;
+  flags: number;
+  maxAttempts: number;
+  /** The 128-bit hash of the id. */
+  readonly hash: Uint32Array;
+  /** The session that published the task (see `sessionWords`), or zeros if there is none. */
+  originHigh: number;
+  originLow: number;
+  /** Unix milliseconds, or 0 if there is none. */
+  deadline: number;
+  notBefore: number;
+}
+
+/** The head of an entry of which nothing else is known. */
+export function entryHead(kind: number, priority: number, hash: Uint32Array = new Uint32Array(4)): EntryHead {
+  return {
+    kind,
+    priority,
+    flags: 0,
+    maxAttempts: 0,
+    hash,
+    originHigh: 0,
+    originLow: 0,
+    deadline: 0,
+    notBefore: 0,
+  };
+}
+
+/** The head of an entry with a result. All results have the same priority. */
+export function resultHead(hash?: Uint32Array): EntryHead {
+  return entryHead(Kind.result, 2, hash);
+}
+
+/** Encodes an entry without its names, which the record that it goes into fills in. */
+export function encodeEntry(head: EntryHead, body: Uint8Array): Buffer {
+  const writer = new ByteWriter(ENTRY_HEADER + 16 + body.length);
+  writeEntry(writer, 0, 0, head, body, 0, body.length);
+  return writer.take();
+}
+
+/** Writes an entry with those numbers as names, and with the envelope in `body[start, end)`. */
+export function writeEntry(
+  writer: ByteWriter,
+  mailbox: number,
+  type: number,
+  head: EntryHead,
+  body: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  const at = beginEntry(writer, mailbox, type, head);
+  writer.bytes(body, start, end);
+  endEntry(writer, at);
+}
+
+/** Begins an entry. The caller then writes the envelope, and passes the result to {@link endEntry}. */
+export function beginEntry(writer: ByteWriter, mailbox: number, type: number, head: EntryHead): number {
+  const at = writer.length;
+  const flags =
+    (head.flags & ~(Flag.deadline | Flag.delay)) |
+    (head.deadline > 0 ? Flag.deadline : 0) |
+    (head.notBefore > 0 ? Flag.delay : 0);
+  // At once, instead of asking for room before each field.
+  writer.claim(ENTRY_HEADER);
+  const { view } = writer;
+  const { hash } = head;
+  view.setUint16(at + 4, mailbox, true);
+  view.setUint16(at + 6, type, true);
+  view.setUint8(at + 8, head.kind);
+  view.setUint8(at + 9, head.priority);
+  view.setUint8(at + 10, flags);
+  view.setUint8(at + 11, head.maxAttempts);
+  view.setUint32(at + 12, hash[0]!, true);
+  view.setUint32(at + 16, hash[1]!, true);
+  view.setUint32(at + 20, hash[2]!, true);
+  view.setUint32(at + 24, hash[3]!, true);
+  view.setUint32(at + 28, head.originHigh, true);
+  view.setUint32(at + 32, head.originLow, true);
+  if (head.deadline > 0) writer.f64(head.deadline);
+  if (head.notBefore > 0) writer.f64(head.notBefore);
+  return at;
+}
+
+/** Completes the entry that began at `at`. */
+export function endEntry(writer: ByteWriter, at: number): void {
+  writer.setU32(at, writer.length - at);
+}
+
+function bodyOffset(flags: number): number {
+  return ENTRY_HEADER + (flags & Flag.deadline ? 8 : 0) + (flags & Flag.delay ? 8 : 0);
+}
+
+/** The two 32-bit words of a session id, which is 16 hexadecimal digits or ''. */
+export function sessionWords(session: string): { high: number; low: number } {
+  if (session === '') return { high: 0, low: 0 };
+  return { high: Number.parseInt(session.slice(0, 8), 16), low: Number.parseInt(session.slice(8), 16) };
+}
+
+/** Writes a session id as its two words. */
+export function writeSession(writer: ByteWriter, session: string): void {
+  const { high, low } = sessionWords(session);
+  writer.u32(high);
+  writer.u32(low);
+}
+
+/** The session id for two words: the inverse of {@link sessionWords}. */
+export function sessionOf(high: number, low: number): string {
+  if (high === 0 && low === 0) return '';
+  return high.toString(16).padStart(8, '0') + low.toString(16).padStart(8, '0');
+}
+
+/** The envelope of the entry at `offset`: exactly the bytes that the publisher sent. */
+export function entryBody(record: Uint8Array, offset: number): Buffer {
+  return asBuffer(record).subarray(entryBodyStart(record, offset), offset + entryLength(record, offset));
+}
+
+/** The position at which the envelope of the entry at `offset` begins. */
+export function entryBodyStart(record: Uint8Array, offset: number): number {
+  return offset + bodyOffset(record[offset + 10]!);
+}
+
+/** The length of the entry at `offset`, including the header. */
+export function entryLength(record: Uint8Array, offset: number): number {
+  return (
+    (record[offset]! |
+      (record[offset + 1]! << 8) |
+      (record[offset + 2]! << 16) |
+      (record[offset + 3]! << 24)) >>>
+    0
+  );
+}
+
+/** A copy of the 128-bit id hash of that entry, as four words. */
+export function entryHash(record: Uint8Array, offset: number): Uint32Array {
+  const reader = asBuffer(record);
+  return Uint32Array.from({ length: 4 }, (_, word) => reader.readUInt32LE(offset + 12 + 4 * word));
+}
+
+/** Sets the id hash of an entry. */
+export function setEntryHash(record: Uint8Array, offset: number, hash: Uint32Array): void {
+  const writer = asBuffer(record);
+  hash.forEach((word, index) => writer.writeUInt32LE(word, offset + 12 + 4 * index));
+}
+
+/** The number of attempts after which the broker gives up on the task; 0 means the default. */
+export function entryMaxAttempts(record: Uint8Array, offset: number): number {
+  return record[offset + 11]!;
+}
+
+/** The session that published the task, or ''. */
+export function entryOrigin(record: Uint8Array, offset: number): string {
+  const reader = asBuffer(record);
+  return sessionOf(reader.readUInt32LE(offset + 28), reader.readUInt32LE(offset + 32));
+}
+
+/** Writes `mark` and the session that published the task, or nothing if there is none. */
+export function writeOrigin(writer: ByteWriter, mark: string, record: Uint8Array, offset: number): void {
+  let some = 0;
+  for (let at = offset + 28; at < ENTRY_HEADER + offset; at++) some |= record[at]!;
+  if (some === 0) return;
+  writer.utf8(mark);
+  for (const word of [offset + 28, offset + 32])
+    for (let at = word + 3; at >= word; at--) writer.u16(HEX_PAIRS[record[at]!]!);
+}
+
+/** The two hexadecimal digits of each byte, as a little-endian number. */
+const HEX_PAIRS = Uint16Array.from({ length: 256 }, (_, byte) =>
+  Buffer.from(byte.toString(16).padStart(2, '0')).readUInt16LE(),
+);
+
+/** An entry as read from a record. A single object is reused for all of them. */
+export class Entry {
+  offset = 0;
+  length = 0;
+  mailbox = 0;
+  type = 0;
+  kind = 0;
+  priority = 0;
+  flags = 0;
+  maxAttempts = 0;
+  a = 0;
+  b = 0;
+  c = 0;
+  d = 0;
+  deadline = 0;
+  notBefore = 0;
+
+  read(reader: ByteReader, offset: number): void {
+    this.offset = offset;
+    this.length = reader.u32At(offset);
+    if (offset + this.length > reader.bytes.length || this.length < ENTRY_HEADER)
+      throw new RangeError('the entry ends too early');
+    this.mailbox = reader.u16At(offset + 4);
+    this.type = reader.u16At(offset + 6);
+    const { bytes } = reader;
+    this.kind = bytes[offset + 8]!;
+    this.priority = bytes[offset + 9]!;
+    this.flags = bytes[offset + 10]!;
+    this.maxAttempts = bytes[offset + 11]!;
+    this.a = reader.u32At(offset + 12);
+    this.b = reader.u32At(offset + 16);
+    this.c = reader.u32At(offset + 20);
+    this.d = reader.u32At(offset + 24);
+    let at = offset + ENTRY_HEADER;
+    this.deadline = 0;
+    this.notBefore = 0;
+    if (this.flags & Flag.deadline) {
+      this.deadline = reader.f64At(at);
+      at += 8;
+    }
+    if (this.flags & Flag.delay) this.notBefore = reader.f64At(at);
+  }
+}
+
+/** The version that a record with this entry must have at least. */
+export function versionOf(entry: Uint8Array): number {
+  const kind = entry[8] === Kind.moved ? entry[entryBodyStart(entry, 0)] : entry[8];
+  return kind === Kind.schedule ? SCHEDULE_VERSION : 1;
+}
+
+/** Whether this is a record of that kind, in a version that this code reads. */
+export function isReadable(bytes: Uint8Array, kind: number): boolean {
+  return bytes[0] === kind && bytes[1]! >= 1 && bytes[1]! <= RECORD_VERSION;
+}
+
+/** The error for a record that is not of that kind, or was written by a later version. */
+export function unreadable(bytes: Uint8Array, kind: number): HubError {
+  if (bytes[0] === kind && bytes[1]! > RECORD_VERSION) return tooNew();
+  return new HubError(
+    'corrupt',
+    `a record of kind ${bytes[0] ?? -1}, version ${bytes[1] ?? -1} is none of AgentHub`,
+  );
+}
+
+/** The error for something that only a later version can have written. */
+export function tooNew(): HubError {
+  return new HubError(
+    'precondition',
+    'a later version of AgentHub has written here what this one does not understand, and would lose: run that one, or a later one',
+  );
+}

@@ -1,0 +1,547 @@
+import type { DeathReason } from '../../core/shard/state.ts';
+import { DEATHS } from '../../core/shard/state.ts';
+import { indexOf, orderOf, sequenceOf } from '../../core/shard/task-table.ts';
+import { ByteReader, ByteWriter } from '../codec/bytes.ts';
+import type { EntryHead } from './entry.ts';
+import {
+  beginEntry,
+  endEntry,
+  isReadable,
+  SCHEDULE_VERSION,
+  sessionOf,
+  tooNew,
+  unreadable,
+  versionOf,
+  writeSession,
+} from './entry.ts';
+import type { TextCache } from '../codec/text-cache.ts';
+
+/**
+ * The first byte of an owner's record in a shard's log (subject `owner`). The format, little-endian, is `u8 'O' | u8
+ * version | u8 flags | u32 tag | u32 revision | u32 counter | f64 now`, then operations, each a code and its fields;
+ * see {@link OwnerOperations}.
+ */
+const OWNER = 0x4f;
+const HEADER = 23;
+/** The record begins an epoch, so it was appended unconditionally. */
+const EPOCH_FLAG = 1;
+
+/** A parcel that is being written to the log. */
+export interface Posting {
+  readonly destination: number;
+  readonly number: number;
+  readonly mailbox: string;
+  readonly type: string;
+  readonly entry: Uint8Array;
+}
+
+/** A task that an owner writes again at the end of the log, with its bytes and its state. */
+export interface CopiedTask {
+  readonly order: number;
+  readonly tag: number;
+  readonly slot: number;
+  readonly mailbox: string;
+  readonly type: string;
+  readonly accepted: number;
+  readonly attempts: number;
+  readonly deliveries: number;
+  readonly notBefore: number;
+  readonly deadline: number;
+  readonly flags: number;
+  /** The session that holds the task, or ''. */
+  readonly session: string;
+  /** Only for dead letters. */
+  readonly death: { readonly reason: DeathReason; readonly error: string; readonly at: number } | undefined;
+}
+
+/**
+ * The decisions of an owner. A task is named by its order and tag. The slot is where the writing owner had the task,
+ * which saves a lookup if it is still there.
+ */
+export interface OwnerOperations {
+  /** `resumes`: the session was lost with the task, and has come back. This is no new delivery. */
+  lease(session: string, order: number, tag: number, slot: number, resumes: boolean): void;
+  /** The task has ended, with an outcome of `agenthub.v1.Outcome`. */
+  finish(order: number, tag: number, slot: number, outcome: number): void;
+  /** The task is a duplicate: its id was already known when it arrived. */
+  drop(order: number, tag: number, slot: number): void;
+  /** The `marks` are `Flag.lost` and `Flag.suspect`, or 0. */
+  release(
+    order: number,
+    tag: number,
+    slot: number,
+    deliveries: number,
+    notBefore: number,
+    counts: boolean,
+    marks: number,
+  ): void;
+  kill(
+    order: number,
+    tag: number,
+    slot: number,
+    deliveries: number,
+    reason: DeathReason,
+    error: string,
+    counts: boolean,
+  ): void;
+  revive(order: number, tag: number, slot: number): void;
+  /** A schedule waits until `next`. Its last run was due at `last`; both are in Unix milliseconds. */
+  repeat(order: number, tag: number, slot: number, last: number, next: number): void;
+  /** Creates a copy of the entry for each mailbox. The copies are the tasks 0, 1, … of this record. */
+  fanout(mailboxes: readonly string[], type: string, entry: Uint8Array): void;
+  copy(task: CopiedTask, entry: Uint8Array): void;
+  post(posting: Posting): void;
+  forwarded(destination: number, upTo: number): void;
+  /** The task was delivered through a service without acknowledgements. A result may follow. */
+  expect(id: string, mailbox: string, type: string, requester: string): void;
+  /** The result of a task announced with {@link expect} has arrived, and ended it with that outcome. */
+  resolved(id: string, mailbox: string, outcome: number): void;
+  /**
+   * Part `number` of `count` of a checkpoint, counted from 0. Each part is the first operation in a record of its own,
+   * see {@link checkpointOf}.
+   */
+  checkpoint(bytes: Uint8Array, number: number, count: number): void;
+}
+
+/** The size of a task's name in an operation: `u48 sequence | u16 index | u32 tag | u32 slot`. */
+const REFERENCE_BYTES = 16;
+
+/**
+ * The marks of a released task are in the two highest bits of its slot. The first version, which does not know them,
+ * takes such a slot for an outdated one, and finds the task by its order.
+ */
+const MARKS_SHIFT = 24;
+const SLOT_MASK = 0x3fff_ffff;
+/** In the same way, the highest bit of the slot says that a lease resumes. */
+const RESUMES = 0x8000_0000;
+
+const Op = {
+  lease: 1,
+  finish: 2,
+  drop: 3,
+  release: 4,
+  kill: 5,
+  revive: 6,
+  fanout: 7,
+  copy: 8,
+  post: 9,
+  forwarded: 10,
+  expect: 11,
+  resolved: 12,
+  /** A whole checkpoint. */
+  checkpoint: 13,
+  part: 14,
+  repeat: 15,
+} as const;
+
+/** Collects an owner's decisions into one record. */
+export class OwnerRecordWriter implements OwnerOperations {
+  private readonly writer = new ByteWriter(16 * 1024);
+  /** The run of names that may still be extended: the position of its count, and what it is for. */
+  private runAt = 0;
+  private runCode = 0;
+  private runOf: string | number = '';
+  private runCount = 0;
+  /** The version that the record needs. */
+  private version = 1;
+  /** The position of the entry of the parcel that is being written. */
+  private parcelAt = 0;
+
+  constructor() {
+    this.reset();
+  }
+
+  get empty(): boolean {
+    return this.writer.length === HEADER;
+  }
+
+  get length(): number {
+    return this.writer.length;
+  }
+
+  /** Returns the record, and empties the writer. */
+  finishRecord(
+    tag: number,
+    epoch: { revision: number; counter: number },
+    now: number,
+    beginsEpoch: boolean,
+  ): Buffer {
+    const { writer } = this;
+    writer.setU8(1, this.version);
+    writer.setU8(2, beginsEpoch ? EPOCH_FLAG : 0);
+    writer.setU32(3, tag);
+    writer.setU32(7, epoch.revision);
+    writer.setU32(11, epoch.counter);
+    writer.setF64(15, now);
+    const record = writer.take();
+    this.reset();
+    return record;
+  }
+
+  lease(session: string, order: number, tag: number, slot: number, resumes: boolean): void {
+    if (this.run(Op.lease, session)) {
+      writeSession(this.writer, session);
+      this.count();
+    }
+    this.reference(order, tag, resumes ? slot | RESUMES : slot);
+  }
+
+  finish(order: number, tag: number, slot: number, outcome: number): void {
+    if (this.run(Op.finish, outcome)) {
+      this.writer.u8(outcome);
+      this.count();
+    }
+    this.reference(order, tag, slot);
+  }
+
+  drop(order: number, tag: number, slot: number): void {
+    if (this.run(Op.drop, '')) this.count();
+    this.reference(order, tag, slot);
+  }
+
+  release(
+    order: number,
+    tag: number,
+    slot: number,
+    deliveries: number,
+    notBefore: number,
+    counts: boolean,
+    marks: number,
+  ): void {
+    this.op(Op.release);
+    this.name(order, tag, (slot & SLOT_MASK) | (marks << MARKS_SHIFT));
+    this.writer.u16(deliveries);
+    this.writer.f64(notBefore);
+    this.writer.u8(counts ? 1 : 0);
+  }
+
+  kill(
+    order: number,
+    tag: number,
+    slot: number,
+    deliveries: number,
+    reason: DeathReason,
+    error: string,
+    counts: boolean,
+  ): void {
+    this.op(Op.kill);
+    this.name(order, tag, slot);
+    this.writer.u16(deliveries);
+    this.writer.u8(DEATHS.indexOf(reason));
+    this.writer.text(error);
+    this.writer.u8(counts ? 1 : 0);
+  }
+
+  revive(order: number, tag: number, slot: number): void {
+    this.op(Op.revive);
+    this.name(order, tag, slot);
+  }
+
+  repeat(order: number, tag: number, slot: number, last: number, next: number): void {
+    this.op(Op.repeat);
+    this.version = SCHEDULE_VERSION;
+    this.name(order, tag, slot);
+    this.writer.f64(last);
+    this.writer.f64(next);
+  }
+
+  fanout(mailboxes: readonly string[], type: string, entry: Uint8Array): void {
+    this.op(Op.fanout);
+    this.writer.u32(mailboxes.length);
+    for (const mailbox of mailboxes) this.writer.text(mailbox);
+    this.writer.text(type);
+    this.writer.bytes(entry);
+  }
+
+  copy(task: CopiedTask, entry: Uint8Array): void {
+    const { writer } = this;
+    this.op(Op.copy);
+    this.name(task.order, task.tag, task.slot);
+    writer.text(task.mailbox);
+    writer.text(task.type);
+    writer.f64(task.accepted);
+    writer.u8(task.attempts);
+    writer.u16(task.deliveries);
+    writer.f64(task.notBefore);
+    writer.f64(task.deadline);
+    writer.u8(task.flags);
+    writeSession(writer, task.session);
+    writer.u8(task.death ? DEATHS.indexOf(task.death.reason) + 1 : 0);
+    if (task.death) {
+      writer.text(task.death.error);
+      writer.f64(task.death.at);
+    }
+    this.entry(entry);
+  }
+
+  post({ destination, number, mailbox, type, entry }: Posting): void {
+    this.postHead(destination, number, mailbox, type);
+    this.entry(entry);
+  }
+
+  private entry(entry: Uint8Array): void {
+    this.version = Math.max(this.version, versionOf(entry));
+    this.writer.bytes(entry);
+  }
+
+  /**
+   * Begins a parcel. The caller writes the envelope of its entry to the returned writer, then calls {@link endPost}.
+   */
+  beginPost(destination: number, number: number, mailbox: string, type: string, head: EntryHead): ByteWriter {
+    this.postHead(destination, number, mailbox, type);
+    this.parcelAt = beginEntry(this.writer, 0, 0, head);
+    return this.writer;
+  }
+
+  endPost(): void {
+    endEntry(this.writer, this.parcelAt);
+  }
+
+  private postHead(destination: number, number: number, mailbox: string, type: string): void {
+    this.op(Op.post);
+    this.writer.u16(destination);
+    this.writer.f64(number);
+    this.writer.text(mailbox);
+    this.writer.text(type);
+  }
+
+  forwarded(destination: number, upTo: number): void {
+    this.op(Op.forwarded);
+    this.writer.u16(destination);
+    this.writer.f64(upTo);
+  }
+
+  expect(id: string, mailbox: string, type: string, requester: string): void {
+    this.op(Op.expect);
+    this.writer.text(id);
+    this.writer.text(mailbox);
+    this.writer.text(type);
+    this.writer.text(requester);
+  }
+
+  resolved(id: string, mailbox: string, outcome: number): void {
+    this.op(Op.resolved);
+    this.writer.text(id);
+    this.writer.text(mailbox);
+    this.writer.u8(outcome);
+  }
+
+  checkpoint(bytes: Uint8Array, number: number, count: number): void {
+    this.op(count === 1 ? Op.checkpoint : Op.part);
+    if (count > 1) {
+      this.writer.u16(number);
+      this.writer.u16(count);
+    }
+    this.writer.u32(bytes.length);
+    this.writer.bytes(bytes);
+  }
+
+  /** Appends the operations of another writer. */
+  append(other: OwnerRecordWriter): void {
+    this.runCode = 0;
+    this.version = Math.max(this.version, other.version);
+    this.writer.bytes(other.writer.written().subarray(HEADER));
+  }
+
+  /** Discards everything. */
+  reset(): void {
+    this.runCode = 0;
+    this.version = 1;
+    this.writer.length = 0;
+    this.writer.u8(OWNER);
+    for (let at = 1; at < HEADER; at++) this.writer.u8(0);
+  }
+
+  private op(code: number): void {
+    this.runCode = 0;
+    this.writer.u8(code);
+  }
+
+  /** Begins a run of names under a single operation. Returns false if the last run can be extended. */
+  private run(code: number, of: string | number): boolean {
+    if (this.runCode === code && this.runOf === of) return false;
+    this.runCode = code;
+    this.runOf = of;
+    this.writer.u8(code);
+    return true;
+  }
+
+  private count(): void {
+    this.runAt = this.writer.length;
+    this.runCount = 0;
+    this.writer.u32(0);
+  }
+
+  private reference(order: number, tag: number, slot: number): void {
+    this.name(order, tag, slot);
+    this.writer.setU32(this.runAt, ++this.runCount);
+  }
+
+  private name(order: number, tag: number, slot: number): void {
+    const at = this.writer.claim(REFERENCE_BYTES);
+    const { view } = this.writer;
+    const sequence = sequenceOf(order);
+    view.setUint32(at, sequence, true);
+    view.setUint16(at + 4, sequence / 0x1_0000_0000, true);
+    view.setUint16(at + 6, indexOf(order), true);
+    view.setUint32(at + 8, tag, true);
+    view.setUint32(at + 12, slot, true);
+  }
+}
+
+/** The head of an owner's record. */
+export interface OwnerHead {
+  readonly tag: number;
+  readonly epoch: { readonly revision: number; readonly counter: number };
+  /** The owner's clock, in Unix milliseconds. */
+  readonly now: number;
+  readonly beginsEpoch: boolean;
+}
+
+/**
+ * Reads the head of an owner's record.
+ *
+ * @throws HubError `corrupt` if it is not an owner's record, `precondition` if a later version wrote it.
+ */
+export function readOwnerHead(bytes: Uint8Array): OwnerHead {
+  if (bytes.length < HEADER || !isReadable(bytes, OWNER)) throw unreadable(bytes, OWNER);
+  const reader = new ByteReader(bytes, 2);
+  const flags = reader.u8();
+  const tag = reader.u32();
+  const epoch = { revision: reader.u32(), counter: reader.u32() };
+  return { tag, epoch, now: reader.f64(), beginsEpoch: (flags & EPOCH_FLAG) !== 0 };
+}
+
+/** The arguments of {@link OwnerOperations.checkpoint}. */
+export type CheckpointPart = readonly [bytes: Uint8Array, number: number, count: number];
+
+/** The checkpoint, or part of one, at the beginning of an owner's record, if there is one. */
+export function checkpointOf(bytes: Uint8Array): CheckpointPart | undefined {
+  const code = bytes[HEADER];
+  if (code !== Op.checkpoint && code !== Op.part) return undefined;
+  return readPart(new ByteReader(bytes, HEADER + 1), code);
+}
+
+function readPart(reader: ByteReader, code: number): CheckpointPart {
+  const [number, count] = code === Op.part ? [reader.u16(), reader.u16()] : [0, 1];
+  return [reader.take(reader.u32()), number, count];
+}
+
+/**
+ * Calls `to` for each operation in the record, in order. Names of parcels that are in `known` need not be decoded.
+ *
+ * @throws HubError `precondition` at an unknown operation.
+ */
+export function readOwner(bytes: Uint8Array, known: TextCache, to: OwnerOperations): void {
+  const reader = new ByteReader(bytes, HEADER);
+  const name = (): string => {
+    const length = reader.u16();
+    const start = reader.at;
+    reader.at += length;
+    return known.get(bytes, start, reader.at);
+  };
+  const order = (): number => {
+    const sequence = reader.u48();
+    return orderOf(sequence, reader.u16());
+  };
+  const entry = (): Buffer => reader.take(reader.u32At(reader.at));
+  while (!reader.done) {
+    const code = reader.u8();
+    switch (code) {
+      case Op.lease: {
+        const session = sessionOf(reader.u32(), reader.u32());
+        for (let left = reader.u32(); left > 0; left--) {
+          const place = order();
+          const tag = reader.u32();
+          const slot = reader.u32();
+          to.lease(session, place, tag, slot & SLOT_MASK, slot >= RESUMES);
+        }
+        break;
+      }
+      case Op.finish: {
+        const outcome = reader.u8();
+        for (let left = reader.u32(); left > 0; left--)
+          to.finish(order(), reader.u32(), reader.u32(), outcome);
+        break;
+      }
+      case Op.drop:
+        for (let left = reader.u32(); left > 0; left--) to.drop(order(), reader.u32(), reader.u32());
+        break;
+      case Op.release: {
+        const [place, tag, slot] = [order(), reader.u32(), reader.u32()];
+        const marks = (slot & ~SLOT_MASK) >>> MARKS_SHIFT;
+        const [deliveries, notBefore, counts] = [reader.u16(), reader.f64(), reader.u8() === 1];
+        to.release(place, tag, slot & SLOT_MASK, deliveries, notBefore, counts, marks);
+        break;
+      }
+      case Op.kill:
+        to.kill(
+          order(),
+          reader.u32(),
+          reader.u32(),
+          reader.u16(),
+          DEATHS[reader.u8()]!,
+          reader.text(),
+          reader.u8() === 1,
+        );
+        break;
+      case Op.revive:
+        to.revive(order(), reader.u32(), reader.u32());
+        break;
+      case Op.repeat:
+        to.repeat(order(), reader.u32(), reader.u32(), reader.f64(), reader.f64());
+        break;
+      case Op.fanout: {
+        const mailboxes: string[] = [];
+        for (let left = reader.u32(); left > 0; left--) mailboxes.push(reader.text());
+        to.fanout(mailboxes, reader.text(), entry());
+        break;
+      }
+      case Op.copy: {
+        const task = {
+          order: order(),
+          tag: reader.u32(),
+          slot: reader.u32(),
+          mailbox: reader.text(),
+          type: reader.text(),
+          accepted: reader.f64(),
+          attempts: reader.u8(),
+          deliveries: reader.u16(),
+          notBefore: reader.f64(),
+          deadline: reader.f64(),
+          flags: reader.u8(),
+          session: sessionOf(reader.u32(), reader.u32()),
+        };
+        const reason = reader.u8();
+        const death =
+          reason === 0 ? undefined : { reason: DEATHS[reason - 1]!, error: reader.text(), at: reader.f64() };
+        to.copy({ ...task, death }, entry());
+        break;
+      }
+      case Op.post:
+        to.post({
+          destination: reader.u16(),
+          number: reader.f64(),
+          mailbox: name(),
+          type: name(),
+          entry: entry(),
+        });
+        break;
+      case Op.forwarded:
+        to.forwarded(reader.u16(), reader.f64());
+        break;
+      case Op.expect:
+        to.expect(reader.text(), reader.text(), reader.text(), reader.text());
+        break;
+      case Op.resolved:
+        to.resolved(reader.text(), reader.text(), reader.u8());
+        break;
+      case Op.checkpoint:
+      case Op.part:
+        to.checkpoint(...readPart(reader, code));
+        break;
+      default:
+        throw tooNew();
+    }
+  }
+}

@@ -1,0 +1,46 @@
+import { once } from 'node:events';
+import http from 'node:http';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { HttpPods } from '../../../operator/controller/broker-client.ts';
+import { Authority } from '../../support/authority.ts';
+
+const DRAINED = { state: 'drained', sessions: 0, activeTasks: 0 };
+
+const authority = new Authority();
+const shown = authority.issue('hub');
+const other = authority.issue('hub');
+const broker = createServer(shown, (_, response) => response.end(JSON.stringify(DRAINED)));
+
+beforeAll(async () => {
+  await once(broker.listen(0, '127.0.0.1'), 'listening');
+});
+
+afterAll(() => {
+  broker.close();
+  authority.remove();
+});
+
+function ask(ca: string): Promise<unknown> {
+  const { port } = broker.address() as AddressInfo;
+  const tls = { ca, serverName: 'hub' };
+  const address = { ip: '127.0.0.1', port, token: 'token', tls };
+  return new HttpPods().drainStatus(address, new AbortController().signal);
+}
+
+test('a broker is known by the authority of its certificate, or by the certificate if that is all there is', async () => {
+  await expect(ask(authority.cert)).resolves.toEqual(DRAINED);
+  await expect(ask(shown.cert)).resolves.toEqual(DRAINED);
+  await expect(ask(other.cert)).rejects.toMatchObject({ code: 'unavailable' });
+});
+
+test('a broker that does not answer is said to be late', async () => {
+  const silent = http.createServer();
+  await once(silent.listen(0, '127.0.0.1'), 'listening');
+  const { port } = silent.address() as AddressInfo;
+  const pods = new HttpPods({ timeoutMs: 100 });
+  const call = pods.drainStatus({ ip: '127.0.0.1', port, token: undefined }, new AbortController().signal);
+  await expect(call).rejects.toThrow('GET /drain: no answer within 0.1 s');
+  silent.close();
+});

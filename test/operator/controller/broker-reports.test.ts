@@ -1,0 +1,60 @@
+import { expect, test } from '@jest/globals';
+import { Answers } from '../../../operator/controller/broker-reports.ts';
+import type { Pods } from '../../../operator/controller/broker-client.ts';
+import { HubError } from '../../../src/std/errors.ts';
+import { VirtualClock } from '../../support/clock.ts';
+import { capacity } from '../plan/support.ts';
+
+test('a broker that tells everybody its load, but takes no orders from us, is known as such', async () => {
+  const refused = new HubError('unauthenticated', 'GET /drain: HTTP 401: a token is needed');
+  const pods = {
+    capacity: () => Promise.resolve(capacity('hub-default-0')),
+    drainStatus: () => Promise.reject(refused),
+  } as Partial<Pods> as Pods;
+  const asked = [{ uid: 'uid-0', address: { ip: '10.0.0.1', port: 8080, token: 'new' } }];
+  const told = await new Answers(pods, new VirtualClock()).ask(
+    'agents/hub',
+    asked,
+    new AbortController().signal,
+  );
+  expect(told.get('uid-0')).toMatchObject({ deaf: true, failure: refused.message });
+});
+
+test('a broker is asked again after a while, also if the clock was set back, and forgotten when it is gone', async () => {
+  const clock = new VirtualClock();
+  let asked = 0;
+  const pods = {
+    capacity: () => {
+      asked++;
+      return asked === 3
+        ? Promise.reject(new HubError('unavailable', 'no answer'))
+        : Promise.resolve(capacity('a'));
+    },
+    drainStatus: () => Promise.resolve({ state: 'serving', sessions: 0, activeTasks: 0 }),
+  } as Partial<Pods> as Pods;
+  const answers = new Answers(pods, clock);
+  const ask = async (...uids: string[]) => {
+    const address = { ip: '10.0.0.1', port: 8080, token: 'token' };
+    const { signal } = new AbortController();
+    return answers.ask(
+      'agents/hub',
+      uids.map((uid) => ({ uid, address })),
+      signal,
+    );
+  };
+  await ask('uid-0');
+  await ask('uid-0');
+  expect(asked).toBe(1);
+  clock.set(-3_600_000);
+  await ask('uid-0');
+  expect(asked).toBe(2);
+  clock.set(10_000);
+  // Who does not answer keeps what it has said.
+  expect((await ask('uid-0')).get('uid-0')).toMatchObject({
+    failure: 'no answer',
+    capacity: { broker: 'a' },
+  });
+  await ask('uid-1');
+  await ask('uid-0');
+  expect(asked).toBe(5);
+});

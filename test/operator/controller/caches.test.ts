@@ -1,0 +1,102 @@
+import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { Reconciler } from '../../../operator/controller/reconciler.ts';
+import type { ReconcilerOptions } from '../../../operator/controller/reconciler.ts';
+import { Caches } from '../../../operator/controller/caches.ts';
+import { Controller } from '../../../operator/controller/controller.ts';
+import { silent } from '../../../src/std/logger.ts';
+import { VirtualClock } from '../../support/clock.ts';
+import { SeededRandom } from '../../support/random.ts';
+import { turn } from '../../support/scripted-kube.ts';
+import { StillKube } from '../../support/still-kube.ts';
+
+let clock: VirtualClock;
+let kube: StillKube;
+let caches: Caches;
+
+beforeEach(async () => {
+  [clock, kube] = [new VirtualClock(), new StillKube()];
+  caches = new Caches({
+    kube,
+    clock,
+    random: new SeededRandom(1),
+    logger: silent,
+    changed: () => undefined,
+  });
+  await caches.start();
+});
+
+afterEach(() => caches.stop());
+
+test('a kind that is uninstalled keeps nothing from going on, and is found when it comes back', async () => {
+  kube.uninstall('ServiceMonitor');
+  expect(caches.childrenOf('ServiceMonitor')).toBeUndefined();
+  expect(caches.failure).toBeUndefined();
+  clock.advance(60_000);
+  await turn();
+  expect(caches.childrenOf('ServiceMonitor')).toBeUndefined();
+  kube.install('ServiceMonitor');
+  clock.advance(60_000);
+  await turn();
+  expect(caches.childrenOf('ServiceMonitor')).toBeDefined();
+});
+
+test('a kind that is uninstalled before it was listed does not keep the caches from being complete', async () => {
+  kube.uninstall('ServiceMonitor');
+  kube.serves = () => Promise.resolve(true);
+  const { list } = kube;
+  kube.list = (async (...args: Parameters<typeof list>) => {
+    await turn();
+    return await list(...args);
+  }) as typeof list;
+  const late = new Caches({
+    kube,
+    clock,
+    random: new SeededRandom(1),
+    logger: silent,
+    changed: () => undefined,
+  });
+  await late.start();
+  expect(late.childrenOf('ServiceMonitor')).toBeUndefined();
+  late.stop();
+});
+
+test('a kind that has to be there is missed, and until it is back each look at a cluster has failed', async () => {
+  kube.uninstall('StatefulSet');
+  expect(caches.failure).toMatchObject({ code: 'not_found' });
+  const reconciler = new Reconciler({ caches } as ReconcilerOptions);
+  const outcomes: string[] = [];
+  const controller = new Controller({
+    clock,
+    random: new SeededRandom(1),
+    logger: silent,
+    reconcile: (key, signal) => reconciler.reconcile(key, signal),
+    reconciled: (outcome) => outcomes.push(outcome),
+  });
+  controller.enqueue('agents/hub');
+  controller.start();
+  await turn();
+  await controller.stop();
+  expect(outcomes).toEqual(['not_found']);
+});
+
+test('a spec that can not be read counts as seen, so that whoever waits for the cluster is told why', async () => {
+  const spec = { shards: 'many' };
+  const metadata = { name: 'hub', namespace: 'agents', uid: 'u', generation: 2 };
+  const hub = { apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata, spec };
+  const seen = new Caches({
+    kube: new StillKube([hub]),
+    clock,
+    random: new SeededRandom(1),
+    logger: silent,
+    changed: () => undefined,
+  });
+  await seen.start();
+  const written: unknown[] = [];
+  const applier = { applyStatus: (...[, , status]: unknown[]) => Promise.resolve(written.push(status)) };
+  const parts = { caches: seen, applier, clock } as object as ReconcilerOptions;
+  await new Reconciler(parts).reconcile('agents/hub', new AbortController().signal);
+  seen.stop();
+  expect(written).toMatchObject([
+    { observedGeneration: 2, conditions: [{ type: 'Ready', reason: 'SpecNotAccepted' }, {}] },
+  ]);
+});

@@ -1,0 +1,38 @@
+import { expect, test } from '@jest/globals';
+import { Reconciler } from '../../../operator/controller/reconciler.ts';
+import type { ReconcilerOptions } from '../../../operator/controller/reconciler.ts';
+import { NAMESPACE_LEASE, NamespaceOperators } from '../../../operator/controller/namespace-operators.ts';
+import { microTime } from '../../../operator/kube/lease.ts';
+import { VirtualClock } from '../../support/clock.ts';
+import { StillKube } from '../../support/still-kube.ts';
+
+const metadata = { name: 'hub', namespace: 'agents', uid: 'u' };
+const HUB = { apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata, spec: {} };
+
+/** Whether an operator for all namespaces does something about a cluster in one that has this Lease. */
+async function acts(clock: VirtualClock, lease?: object): Promise<boolean> {
+  const metadata = { name: NAMESPACE_LEASE, namespace: 'agents' };
+  const object = { apiVersion: 'coordination.k8s.io/v1', kind: 'Lease', metadata, spec: lease };
+  const kube = new StillKube(lease === undefined ? [] : [object]);
+  const observer = { observe: () => Promise.reject(new Error('it looks')) };
+  const caches = { failure: undefined, clusters: { get: () => HUB } };
+  const parts = { caches, observer, others: new NamespaceOperators(kube, clock) } as object;
+  const looked = new Reconciler(parts as ReconcilerOptions).reconcile(
+    'agents/hub',
+    new AbortController().signal,
+  );
+  return looked.then(
+    () => false,
+    () => true,
+  );
+}
+
+test('a namespace with an operator of its own is left to that while it is active', async () => {
+  const clock = new VirtualClock();
+  const renewed = (secondsAgo: number) => microTime(clock.now() - secondsAgo * 1000);
+  expect(await acts(clock)).toBe(true);
+  expect(await acts(clock, { holderIdentity: 'own', renewTime: renewed(2) })).toBe(false);
+  // It has stopped, or died.
+  expect(await acts(clock, { holderIdentity: '', renewTime: renewed(2) })).toBe(true);
+  expect(await acts(clock, { holderIdentity: 'own', renewTime: renewed(600) })).toBe(true);
+});

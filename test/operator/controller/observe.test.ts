@@ -1,0 +1,199 @@
+import { expect, test } from '@jest/globals';
+import type { KubeObject } from '../../../operator/api/object.ts';
+import { Answers } from '../../../operator/controller/broker-reports.ts';
+import { Caches } from '../../../operator/controller/caches.ts';
+import { Observer } from '../../../operator/controller/observe.ts';
+import type { Observation } from '../../../operator/controller/observe.ts';
+import type { PodAddress } from '../../../operator/controller/broker-client.ts';
+import { newNatsSeed } from '../../../src/std/nkeys.ts';
+import { silent } from '../../../src/std/logger.ts';
+import { VirtualClock } from '../../support/clock.ts';
+import { FakeWorkloads } from '../../support/fake-workloads.ts';
+import { SeededRandom } from '../../support/random.ts';
+import { StillKube } from '../../support/still-kube.ts';
+import { plan } from '../../../operator/plan/plan.ts';
+import { cluster, pod } from '../plan/support.ts';
+
+const secret = (name: string, texts: Readonly<Record<string, string>>): KubeObject =>
+  ({
+    apiVersion: 'v1',
+    kind: 'Secret',
+    metadata: { name, namespace: 'agents' },
+    data: Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, btoa(text)])),
+  }) as KubeObject;
+
+/** A pod as the operator makes it; with a Secret, one that encrypts. */
+const broker = (ordinal: number, secretName?: string): KubeObject => ({
+  apiVersion: 'v1',
+  kind: 'Pod',
+  metadata: {
+    name: `hub-default-${ordinal}`,
+    namespace: 'agents',
+    uid: `uid-${ordinal}`,
+    labels: { 'agenthub.io/cluster': 'hub', 'app.kubernetes.io/component': 'broker' },
+  },
+  spec: {
+    containers: [
+      {
+        name: 'broker',
+        volumeMounts: secretName === undefined ? [] : [{ name: 'tls', mountPath: '/etc/agenthub/tls' }],
+      },
+    ],
+    // One without a certificate may have a sidecar that has one.
+    volumes: [{ name: 'tls', secret: { secretName: secretName ?? 'of-a-sidecar' } }],
+  },
+  status: { podIP: `10.0.0.${ordinal}` },
+});
+
+/** What the operator finds where these objects are. */
+async function observe(objects: readonly KubeObject[], spec: object = {}): Promise<Observation> {
+  const [clock, random] = [new VirtualClock(), new SeededRandom(1)];
+  const kube = new StillKube(objects);
+  const caches = new Caches({ kube, clock, random, logger: silent, changed: () => undefined });
+  await caches.start();
+  const pods = new FakeWorkloads(kube, 'agents');
+  const observer = new Observer({
+    ...{ kube, caches, clock, random, pods },
+    answers: new Answers(pods, clock),
+    defaultImages: { broker: 'agenthub:1', nats: 'nats:2' },
+    nodes: false,
+  });
+  const observed = await observer.observe(cluster(spec), [], new AbortController().signal);
+  caches.stop();
+  return observed;
+}
+
+/** How the operator asks a broker when the spec says so. */
+async function addressOf(made: KubeObject, spec: object): Promise<PodAddress | undefined> {
+  const { addressOf } = await observe(
+    [
+      made,
+      secret('hub-internal', { 'admin-token': 'token' }),
+      secret('former', { 'ca.crt': 'authority', 'tls.crt': 'certificate' }),
+    ],
+    spec,
+  );
+  return addressOf(pod(0));
+}
+
+test('a broker is asked as it was made, whatever the spec says of encryption by now', async () => {
+  const plain = { ip: '10.0.0.0', port: 8080, token: 'token' };
+  expect(await addressOf(broker(0), { tls: { secretName: 'new' } })).toEqual(plain);
+  expect(await addressOf(broker(0, 'former'), {})).toEqual({
+    ...plain,
+    tls: { ca: 'authority', serverName: 'hub-default-0.hub-brokers.agents.svc' },
+  });
+});
+
+test('pods that Kubernetes refuses to make are told of with the reason, as long as that is its last word', async () => {
+  const set = {
+    apiVersion: 'apps/v1',
+    kind: 'StatefulSet',
+    metadata: {
+      name: 'hub-default',
+      namespace: 'agents',
+      ownerReferences: [
+        { apiVersion: 'v1', kind: 'BrokerCluster', name: 'hub', uid: 'cluster-uid', controller: true },
+      ],
+    },
+    spec: { replicas: 2 },
+  };
+  const event = (second: number, reason: string, outcome: string): KubeObject =>
+    ({
+      apiVersion: 'v1',
+      kind: 'Event',
+      metadata: { name: `e${second}`, namespace: 'agents' },
+      reason,
+      message: `create Pod hub-default-1 in StatefulSet hub-default ${outcome}`,
+      lastTimestamp: `2026-01-01T00:00:0${second}Z`,
+    }) as KubeObject;
+  const refused = event(
+    2,
+    'FailedCreate',
+    'failed error: pods "hub-default-1" is forbidden: exceeded quota: tight',
+  );
+  const seen = async (...objects: KubeObject[]) =>
+    (await observe([set, broker(0), ...objects])).snapshot.refused;
+
+  expect(await seen(refused, event(1, 'SuccessfulCreate', 'successful'))).toEqual([
+    {
+      reason: 'PodsRefused',
+      message:
+        'Kubernetes makes no more pods of hub-default: pods "hub-default-1" is forbidden: exceeded quota: tight; ' +
+        'change that, or what the spec asks for',
+    },
+  ]);
+  expect(await seen(refused, event(3, 'SuccessfulCreate', 'successful'))).toEqual([]);
+  expect(await seen(refused, broker(1))).toEqual([]);
+});
+
+test('nothing is made while there are objects of a deleted cluster of the same name, nor are its tokens taken for good', async () => {
+  const of = (uid: string, object: KubeObject): KubeObject => {
+    const ownerReferences = [{ apiVersion: 'v1', kind: 'BrokerCluster', name: 'hub', uid, controller: true }];
+    const labels = { 'agenthub.io/cluster': 'hub' };
+    return { ...object, metadata: { ...object.metadata, labels, ownerReferences } };
+  };
+  const metadata = { name: 'hub-default', namespace: 'agents' };
+  const set = { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata, spec: { replicas: 2 } };
+  const internal = secret('hub-internal', { 'admin-token': 'token' });
+  const seen = async (...objects: KubeObject[]) => plan((await observe([broker(0), ...objects])).snapshot);
+
+  for (const former of [of('former', set), of('former', internal)]) {
+    const { create, apply, status, againMs } = await seen(former);
+    expect([create, apply]).toEqual([[], []]);
+    expect(againMs).toBeLessThanOrEqual(2000);
+    expect(status).toMatchObject({ ready: '0/3', brokers: 0 });
+    expect(status.conditions?.find(({ type }) => type === 'Progressing')).toMatchObject({
+      status: 'True',
+      reason: 'FormerLeaving',
+      message: `${former.kind} ${former.metadata.name} belongs to a BrokerCluster of the same name that was deleted, and has to go first`,
+    });
+  }
+  expect((await seen(of('cluster-uid', set), of('cluster-uid', internal))).create).toHaveLength(3);
+});
+
+test.each([
+  [1, 3],
+  [3, 1],
+  [3, 5],
+])(
+  'volumes of a deleted cluster with %i NATS servers are not given to %i, which would lose tasks',
+  async (former, servers) => {
+    const claim = (ordinal: number): KubeObject => ({
+      apiVersion: 'v1',
+      kind: 'PersistentVolumeClaim',
+      metadata: {
+        name: `data-hub-nats-${ordinal}`,
+        namespace: 'agents',
+        labels: { 'agenthub.io/cluster': 'hub', 'app.kubernetes.io/component': 'nats' },
+      },
+      spec: { resources: { requests: { storage: '10Gi' } } },
+      status: { capacity: { storage: '10Gi' } },
+    });
+    const claims = Array.from({ length: former }, (_, ordinal) => claim(ordinal));
+    const secrets = ['internal', 'agent-token', 'nats-credentials', 'nats-system'].map((name) =>
+      secret(`hub-${name}`, { seed: newNatsSeed() }),
+    );
+    const madeWith = async (count: number, found = claims) => {
+      const spec = { durability: { replicas: 1 }, nats: { managed: { servers: count } } };
+      const { apply, status } = plan((await observe([...secrets, ...found], spec)).snapshot);
+      const degraded = status.conditions?.find(({ type }) => type === 'Degraded');
+      return { sets: apply.filter(({ kind }) => kind === 'StatefulSet').length, message: degraded?.message };
+    };
+
+    const { sets, message } = await madeWith(servers);
+    expect(sets).toBe(0);
+    expect(message).toContain(`make it anew with nats.managed.servers: ${former}`);
+    expect((await madeWith(former)).sets).toBe(2);
+    expect((await madeWith(servers, [])).sets).toBe(2);
+  },
+);
+
+test('a key of a Secret that has become empty is missing, so no broker starts with it', async () => {
+  const tokens = secret('ours', { tokens: '\n', other: 'x' });
+  const spec = { auth: { tokens: { secretName: 'ours' } } };
+  const { snapshot } = await observe([tokens], spec);
+  expect(plan(snapshot).status.conditions?.find(({ type }) => type === 'Degraded')?.message).toContain(
+    'spec.auth.tokens.secretName: the Secret ours has nothing in the key tokens; it has other',
+  );
+});

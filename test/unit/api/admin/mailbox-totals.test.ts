@@ -1,0 +1,50 @@
+import { expect, test } from '@jest/globals';
+import { attached, census, oldestHeld } from '../../../../src/api/admin/mailbox-totals.ts';
+import { SimBrokers } from '../../../support/sim-brokers.ts';
+
+const SHARDS = 4;
+
+/** A broker with a busy worker, an idle one, a listener, and a mailbox that nobody serves. */
+function scene() {
+  const world = new SimBrokers(SHARDS);
+  const [edge] = world.start('a');
+  const attach = [
+    { attachment: 1, mailbox: 'busy', window: 1 },
+    { attachment: 2, mailbox: 'idle', window: 5 },
+    { attachment: 3, mailbox: 'idle', listener: true },
+  ];
+  const client = edge!.connect({ hello: { incarnation: 1 }, attach });
+  const tasks = ['busy', 'busy', 'nobody', 'nobody', 'nobody'].map((to) => ({ to, type: 'review' }));
+  client.say({ publish: [{ batch: 1n, tasks }] });
+  world.clock.advance(2000);
+  let turns = 0;
+  const soon = (run: () => void): void => {
+    turns++;
+    setImmediate(run);
+  };
+  return { owners: edge!.broker.owners, pace: { now: () => world.clock.now(), soon }, turns: () => turns };
+}
+
+test('tasks are counted by what they wait for', async () => {
+  const { owners, pace } = scene();
+  expect(await census(owners, pace)).toMatchObject({
+    queued: 4,
+    active: 1,
+    backlog: 0,
+    unserved: 3,
+    unservedMailboxes: 1,
+    oldestUnservedSeconds: expect.closeTo(2, 1),
+  });
+  expect([...(await oldestHeld(owners, pace, (type) => type))]).toEqual([['review', expect.closeTo(2, 1)]]);
+});
+
+test('attachments are counted with the credit of the workers', async () => {
+  const { owners, pace } = scene();
+  expect(await attached(owners, pace)).toEqual({ workers: 2, listeners: 1, usedCredit: 1, freeCredit: 5 });
+});
+
+test('each count lets the broker go on between its shards', async () => {
+  const { owners, pace, turns } = scene();
+  await Promise.all([census(owners, pace), attached(owners, pace), oldestHeld(owners, pace, String)]);
+  expect(turns()).toBe(3 * SHARDS);
+});

@@ -1,0 +1,22 @@
+import { expect, test } from '@jest/globals';
+import type { StatusOptions } from '../../../../src/api/admin/status.ts';
+import { BrokerStatus } from '../../../../src/api/admin/status.ts';
+import { SimBrokers } from '../../../support/sim-brokers.ts';
+
+test('clients are told once that their broker drains, however often it is told to', () => {
+  const world = new SimBrokers(1);
+  const [edge] = world.start('a');
+  const client = edge!.connect({ hello: { incarnation: 1 } });
+  const { drain } = new BrokerStatus({ broker: edge!.broker, drainMs: 20_000 } as StatusOptions);
+  const told = (): boolean[] => client.told.flatMap(({ goAway }) => goAway?.draining ?? []);
+  for (let times = 0; times < 3; times++) {
+    drain.start();
+    world.clock.advance(100);
+  }
+  expect(told()).toEqual([true]);
+  for (const change of [drain.cancel, drain.start]) {
+    change();
+    world.clock.advance(100);
+  }
+  expect(told()).toEqual([true, false, true]);
+});

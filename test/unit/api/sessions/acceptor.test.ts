@@ -1,0 +1,411 @@
+import { create, toBinary } from '@bufbuild/protobuf';
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { describe, expect, test } from '@jest/globals';
+import { Namespaces } from '../../../../src/auth/policy/namespaces.ts';
+import { principal } from '../../../../src/auth/policy/principal.ts';
+import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { Names } from '../../../../src/wire/native/namespace-mapper.ts';
+import { ANYBODY } from '../../../support/admission.ts';
+import { part } from '../../../support/proto.ts';
+import { keptBuffers } from '../../../support/kept-buffers.ts';
+import { SimBrokers } from '../../../support/sim-brokers.ts';
+
+test('who keeps all others out by the number of its sessions is named in the log, once a minute', () => {
+  const world = new SimBrokers(1);
+  world.start('a');
+  const [broker] = world.brokers;
+  for (let session = 0; session < 102; session++) broker!.connect({ hello: { incarnation: 1 } });
+  expect(broker!.warnings).toEqual([
+    {
+      limit: 'limits.sessions',
+      most: [{ host: 'test', sessions: 100 }],
+      message: expect.stringContaining('no room'),
+    },
+  ]);
+});
+
+test.each(['at the owner', 'at another broker'])(
+  'a session that comes back with smaller windows gets no more than fits them, %s',
+  (where) => {
+    const world = new SimBrokers(4);
+    world.start('a', 'b');
+    const owner = world.ownerOf('clerk');
+    const edge = where === 'at the owner' ? owner : world.otherThan(owner);
+    const attach = [1, 2].map((attachment) => ({ attachment, mailbox: 'clerk', window: 10 }));
+    const former = edge.connect({ hello: { incarnation: 1 }, attach });
+    world.clock.advance(100);
+    const { sessionId } = former.welcome!;
+    former.cut();
+    owner
+      .connect({ hello: { incarnation: 1 } })
+      .say({ publish: [{ batch: 1n, tasks: Array.from({ length: 30 }, () => ({ to: 'clerk' })) }] });
+    world.clock.advance(100);
+
+    const client = edge.connect({
+      hello: { incarnation: 2, sessionId },
+      attach: attach.map((each) => ({ ...each, window: 1 })),
+    });
+    world.clock.advance(100);
+    expect(client.welcome).toMatchObject({ resumed: true });
+    expect(client.deliveries.map(({ attachment }) => attachment).sort()).toEqual([1, 2]);
+  },
+);
+
+test.each(['at the owner', 'at another broker'])(
+  'what a later connection does not list goes back, and as much comes on it at once, %s',
+  (where) => {
+    const world = new SimBrokers(4);
+    world.start('a', 'b');
+    const owner = world.ownerOf('clerk');
+    const edge = where === 'at the owner' ? owner : world.otherThan(owner);
+    const attach = [{ attachment: 1, mailbox: 'clerk', window: 2 }];
+    const former = edge.connect({ hello: { incarnation: 1 }, attach });
+    world.clock.advance(100);
+    former.say({ publish: [{ batch: 1n, tasks: Array.from({ length: 4 }, () => ({ to: 'clerk' })) }] });
+    world.clock.advance(100);
+    expect(former.deliveries).toHaveLength(2);
+
+    const { sessionId } = former.welcome!;
+    const client = edge.connect({ hello: { incarnation: 2, sessionId }, attach });
+    world.clock.advance(100);
+    expect(client.deliveries).toHaveLength(2);
+  },
+);
+
+test.each([
+  ['at the owner', 0, 0],
+  ['at another broker', 1, 1],
+  ['that has moved to its owner', 1, 0],
+  ['that has moved from its owner', 0, 1],
+  ['that has moved between others', 1, 2],
+])('a worker %s that comes back gets first what was on its way to it', (_, from, to) => {
+  const world = new SimBrokers(4);
+  world.start('a', 'b', 'c');
+  const owner = world.ownerOf('clerk');
+  const edges = [owner, ...world.brokers.filter((broker) => broker !== owner)];
+  const attach = [{ attachment: 1, mailbox: 'clerk', window: 3 }];
+  const former = edges[from]!.connect({ hello: { incarnation: 1 }, attach });
+  world.clock.advance(100);
+  const tasks = Array.from({ length: 9 }, (_task, index) => ({ id: `${index}`, to: 'clerk' }));
+  owner.connect({ hello: { incarnation: 1 } }).say({ publish: [{ batch: 1n, tasks }] });
+  world.clock.advance(100);
+  const ids = (client: typeof former): unknown[] => client.deliveries.map(({ task }) => task?.id);
+  expect(ids(former)).toEqual(['0', '1', '2']);
+
+  const { sessionId } = former.welcome!;
+  const { lease } = former.deliveries[1]!;
+  former.cut();
+  const hello = { incarnation: 2, sessionId, inFlight: [lease] };
+  const client = edges[to]!.connect({ hello, attach });
+  world.clock.advance(100);
+  expect(ids(client)).toEqual(['0', '2']);
+  const settlements = [lease, ...client.deliveries.map((delivery) => delivery.lease)].map((one) => ({
+    lease: one,
+  }));
+  client.say({ settle: [{ batch: 1n, settlements }] });
+  world.clock.advance(100);
+  expect(ids(client)).toEqual(['0', '2', '3', '4', '5']);
+});
+
+test.each([
+  ['also if sessions are kept apart only since then', ANYBODY.principal],
+  ['also if its client shows a token only since then', principal('token', 'planner')],
+])('a session goes on at another broker, with what it holds, %s', (_, who) => {
+  const world = new SimBrokers(4);
+  const [one, two] = world.start('a', 'b');
+  const attach = [{ attachment: 1, mailbox: 'clerk', window: 1 }];
+  const former = one!.connect({ hello: { incarnation: 1 }, attach });
+  world.clock.advance(100);
+  former.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk', maxAttempts: 1 }] }] });
+  world.clock.advance(100);
+  const { sessionId } = former.welcome!;
+  const { lease } = former.deliveries[0]!;
+  former.cut();
+
+  const hello = { incarnation: 2, sessionId, inFlight: [lease] };
+  const client = two!.connect({ hello, attach }, { ...ANYBODY, apart: true, principal: who });
+  world.clock.advance(100);
+  expect(client.welcome).toMatchObject({ resumed: true });
+  client.say({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
+  world.clock.advance(100);
+  expect(client.settleAcks).toMatchObject([{ batch: 1n, refused: [] }]);
+  expect([...client.aborted, ...client.deliveries]).toEqual([]);
+});
+
+test.each(['at the owner', 'at another broker'])(
+  'what a later connection does not attach is detached, %s: it was, and nobody has heard of that',
+  (where) => {
+    const world = new SimBrokers(4);
+    world.start('a', 'b');
+    const owner = world.ownerOf('clerk');
+    const edge = where === 'at the owner' ? owner : world.otherThan(owner);
+    const attach = [1, 2].map((attachment) => ({ attachment, mailbox: 'clerk', window: 1 }));
+    const former = edge.connect({ hello: { incarnation: 1 }, attach });
+    world.clock.advance(100);
+    const { sessionId } = former.welcome!;
+    former.cut();
+    const client = edge.connect({ hello: { incarnation: 2, sessionId }, attach: attach.slice(1) });
+    world.clock.advance(100);
+    client.say({ publish: [{ batch: 1n, tasks: Array.from({ length: 2 }, () => ({ to: 'clerk' })) }] });
+    world.clock.advance(100);
+    expect(client.deliveries.map(({ attachment }) => attachment)).toEqual([2]);
+  },
+);
+
+test.each([
+  ['mailbox', { mailbox: 'clerk' }],
+  ['types', { types: ['letter'] }],
+  ['agent', { agent: 'ann' }],
+  ['listener', { listener: true }],
+])('a number can stand for something else on a later connection: another %s', (_, change) => {
+  const world = new SimBrokers(4);
+  const [edge] = world.start('a');
+  const attach = { attachment: 1, mailbox: 'planner', window: 9 };
+  const former = edge!.connect({ hello: { incarnation: 1 }, attach: [attach] });
+  world.clock.advance(100);
+  former.say({ attach: [{ ...attach, ...change }] });
+  world.clock.advance(100);
+  expect(former.attached.at(-1)?.refusal?.message).toMatch(/in use for planner/);
+  former.cut();
+
+  const { sessionId } = former.welcome!;
+  const client = edge!.connect({ hello: { incarnation: 2, sessionId }, attach: [{ ...attach, ...change }] });
+  world.clock.advance(100);
+  expect(client.attached.map(({ refusal }) => refusal)).toEqual([undefined]);
+  const seats = [...edge!.broker.sessions.ours(sessionId)!.seats()];
+  const now = seats.map(({ mailbox, spec }) => ({ ...spec, mailbox, types: [...spec.types] }));
+  expect(now).toMatchObject([change]);
+});
+
+test('who says no attachment keeps them all, unless that is said to be all there are', () => {
+  const world = new SimBrokers(4);
+  world.start('a');
+  const owner = world.ownerOf('clerk');
+  const attach = [{ attachment: 1, mailbox: 'clerk', window: 1 }];
+  const first = owner.connect({ hello: { incarnation: 1 }, attach });
+  world.clock.advance(100);
+  const { sessionId } = first.welcome!;
+  const seats = (hello: { attachmentsComplete?: boolean; incarnation: number }): number => {
+    owner.connect({ hello: { ...hello, sessionId } });
+    return [...owner.broker.sessions.ours(sessionId)!.seats()].length;
+  };
+  expect(seats({ incarnation: 2 })).toBe(1);
+  expect(seats({ incarnation: 3, attachmentsComplete: true })).toBe(0);
+});
+
+test('batches that their client did not number are all published, and acknowledged one by one', () => {
+  const world = new SimBrokers(1);
+  const [broker] = world.start('a');
+  const attach = [{ attachment: 1, mailbox: 'clerk', window: 2 }];
+  const client = broker!.connect({ hello: { incarnation: 1 }, attach });
+  client.say({ publish: ['one', 'two'].map((id) => ({ tasks: [{ id, to: 'clerk' }] })) });
+  world.clock.advance(100);
+  expect(client.told.flatMap(({ publishAck }) => publishAck)).toHaveLength(2);
+  expect(client.deliveries.map(({ task }) => task?.id)).toEqual(['one', 'two']);
+});
+
+test('a client that lists its leases while their shard is handed over keeps them', () => {
+  const world = new SimBrokers(1);
+  world.start('a', 'b');
+  const owner = world.ownerOf('clerk');
+  const attach = [{ attachment: 1, mailbox: 'clerk', window: 2 }];
+  const client = owner.connect({ hello: { incarnation: 1 }, attach });
+  world.clock.advance(100);
+  client.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }, { to: 'clerk' }] }] });
+  world.clock.advance(100);
+  const [one, two] = client.deliveries;
+
+  // The end of the second task is the owner's last word, and takes long to write.
+  const { append } = world.log;
+  const held: (() => void)[] = [];
+  world.log.append = (...call) => held.push(() => append.apply(world.log, call));
+  client.say({ settle: [{ batch: 1n, settlements: [{ lease: two!.lease }] }] });
+  owner.broker.shards.release(0);
+  for (let times = 0; times < 2; times++) client.say({ heartbeat: { inFlight: 7, hash: 7 } });
+  world.clock.advance(50);
+  expect(client.told.some(({ listInFlight }) => listInFlight)).toBe(true);
+  client.say({ inFlight: { leases: [one!.lease] } });
+  world.log.append = append;
+  for (const write of held) write();
+  world.clock.advance(2000);
+  expect(client.aborted).toEqual([]);
+  client.say({ settle: [{ batch: 2n, settlements: [{ lease: one!.lease }] }] });
+  world.clock.advance(100);
+  expect(client.settleAcks).toMatchObject([
+    { batch: 1n, refused: [] },
+    { batch: 2n, refused: [] },
+  ]);
+});
+
+test('what a client gets while it lists its leases stays with it, also if the clock is set back', () => {
+  const world = new SimBrokers(1);
+  const [broker] = world.start('a');
+  const client = broker!.connect({
+    hello: { incarnation: 1 },
+    attach: [{ attachment: 1, mailbox: 'clerk', window: 2 }],
+  });
+  world.clock.advance(100);
+  for (let times = 0; times < 2; times++) client.say({ heartbeat: { inFlight: 7, hash: 7 } });
+  world.clock.set(-50);
+  client.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }] }] });
+  world.clock.advance(20);
+  client.say({ inFlight: { leases: [] } });
+  world.clock.advance(100);
+  expect(client.deliveries).toHaveLength(1);
+});
+
+test('what stands behind a goodbye in its frame brings no session back', () => {
+  const world = new SimBrokers(1);
+  world.start('a', 'b');
+  const owner = world.ownerOf('clerk');
+  const client = world
+    .otherThan(owner)
+    .connect({ hello: { incarnation: 1 }, attach: [{ attachment: 1, mailbox: 'clerk', window: 2 }] });
+  world.clock.advance(100);
+  client.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }] }] });
+  world.clock.advance(100);
+  const { sessionId } = client.welcome!;
+  const { lease } = client.deliveries[0]!;
+  const bytes = (frame: MessageInitShape<typeof ClientFrameSchema>) =>
+    toBinary(ClientFrameSchema, create(ClientFrameSchema, frame));
+  client.sayBytes(
+    Buffer.concat([bytes({ goodbye: true }), bytes({ settle: [{ batch: 2n, settlements: [{ lease }] }] })]),
+  );
+  world.clock.advance(100);
+  expect(owner.broker.sessions.get(sessionId)).toBeUndefined();
+});
+
+describe('a client that says much and reads no answers', () => {
+  /** It is not heard any more. `said` is the number of batches that it has published. */
+  function unread() {
+    const world = new SimBrokers(1);
+    const [edge] = world.start('a');
+    const client = edge!.connect({ hello: { incarnation: 1 } });
+    world.clock.advance(100);
+    client.reads = false;
+    const wrong = Array.from({ length: 100 }, () => ({ to: '' }));
+    let said = 0;
+    while (client.heard && said < 1000) {
+      client.say({ publish: [{ batch: BigInt(++said), tasks: wrong }] });
+      world.clock.advance(1);
+    }
+    expect(client.heard).toBe(false);
+    return { client, said };
+  }
+
+  test('is not heard until it does', () => {
+    const { client, said } = unread();
+    client.read();
+    expect(client.heard).toBe(true);
+    const answered = client.told.flatMap(({ publishAck }) => publishAck);
+    expect(answered.map(({ batch }) => Number(batch))).toEqual(
+      Array.from({ length: said }, (_, index) => index + 1),
+    );
+  });
+
+  test('is not waited for when it has gone', () => {
+    const { client } = unread();
+    client.cut();
+    expect(client.heard).toBe(true);
+  });
+});
+
+test('a client that was told to finish first, as its broker drained, reconnects when that is taken back', () => {
+  const world = new SimBrokers(1);
+  const [edge] = world.start('a');
+  const client = edge!.connect({ hello: { incarnation: 1 } });
+  edge!.broker.evacuate('this broker is draining', 20_000);
+  world.clock.advance(100);
+  edge!.broker.undrain();
+  world.clock.advance(100);
+  expect(client.told.flatMap(({ goAway }) => goAway ?? [])).toMatchObject([
+    { draining: true, address: '', deadlineMs: 20_000 },
+    { draining: false, address: '', deadlineMs: 0 },
+  ]);
+});
+
+test('no client is lost because the clock was set forward', () => {
+  const world = new SimBrokers(1);
+  const [edge] = world.start('a');
+  const client = edge!.connect({ hello: { incarnation: 1 } });
+  world.clock.advance(100);
+  const session = edge!.broker.sessions.ours(client.welcome!.sessionId)!;
+  for (let hour = 0; hour < 5; hour++) {
+    world.clock.set(3_600_000);
+    session.checkAlive(world.clock.now());
+    client.say({ heartbeat: {} });
+  }
+  expect(client.ended).toBe(false);
+});
+
+test('a client that falls silent is lost in time, also if the clock was set back meanwhile', () => {
+  const world = new SimBrokers(1);
+  const [edge] = world.start('a');
+  const client = edge!.connect({ hello: { incarnation: 1 } });
+  world.clock.advance(100);
+  const session = edge!.broker.sessions.ours(client.welcome!.sessionId)!;
+  world.clock.set(-3_600_000);
+  for (const [passed, ended] of [
+    [0, false],
+    [12_500, false],
+    [1, true],
+  ] as const) {
+    world.clock.advance(passed);
+    session.checkAlive(world.clock.now());
+    expect(client.ended).toBe(ended);
+  }
+});
+
+test('progress is not passed on if it is larger than a task may be, whatever of it is large', () => {
+  const world = new SimBrokers(1);
+  const [edge] = world.start('a');
+  const client = edge!.connect({
+    hello: { incarnation: 1 },
+    attach: [{ attachment: 1, mailbox: 'clerk', window: 1 }],
+  });
+  client.say({ publish: [{ batch: 1n, tasks: [{ to: 'clerk', requester: 'clerk' }] }] });
+  world.clock.advance(100);
+  const { lease } = client.deliveries[0]!;
+  const large = 'x'.repeat(64 * 1024);
+  for (const report of [
+    { payload: Buffer.from(large), message: '1' },
+    { message: `${large}2` },
+    { contentType: large, message: '3' },
+    { message: '4' },
+  ]) {
+    client.say({ progress: [{ lease, ...report }] });
+    world.clock.advance(100);
+  }
+  expect(client.told.flatMap(({ progress }) => progress).map(({ message }) => message)).toEqual(['4']);
+});
+
+test('a session goes on at another broker, also if its namespace has as many as it may', () => {
+  const namespaces = Namespaces.read({ namespaces: [{ name: 'acme', limits: { sessions: 1 } }] }, 'test');
+  const world = new SimBrokers(4, { namespaces });
+  const [one, two] = world.start('a', 'b');
+  const inside = { ...ANYBODY, names: Names.of('acme') };
+  const former = one!.connect({ hello: { incarnation: 1 } }, inside);
+  world.clock.advance(1000);
+  const { sessionId } = former.welcome!;
+  former.cut();
+  const other = two!.connect({ hello: { incarnation: 1 } }, inside);
+  expect(other.error?.limit).toBe('namespaces.sessions');
+  const client = two!.connect({ hello: { incarnation: 2, sessionId } }, inside);
+  world.clock.advance(100);
+  expect(client.welcome).toMatchObject({ resumed: true });
+});
+
+test('a session does not keep the memory that the headers of a result took', () => {
+  const world = new SimBrokers(1);
+  const [edge] = world.start('a');
+  const clients = Array.from({ length: 30 }, () => edge!.connect({ hello: { incarnation: 1 } }));
+  const completed = part(2, Buffer.alloc(200_000, Buffer.of(0x1a, 0)));
+  const settlement = Buffer.concat([part(1, Buffer.alloc(24)), completed]);
+  const frame = part(5, part(2, settlement));
+  const kept = keptBuffers(() => {
+    for (const client of clients) client.sayBytes(frame);
+  });
+  world.clock.advance(100);
+  expect(clients.map(({ settleAcks }) => settleAcks[0]?.refused.length)).toEqual(clients.map(() => 1));
+  expect(kept).toBeLessThan(5_000_000);
+});

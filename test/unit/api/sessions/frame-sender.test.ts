@@ -1,0 +1,103 @@
+import { expect, test } from '@jest/globals';
+import { FramePool } from '../../../../src/api/sessions/frame-pool.ts';
+import { Outbound } from '../../../../src/api/sessions/frame-sender.ts';
+import { Delivery } from '../../../../src/wire/native/delivery.ts';
+import { Names } from '../../../../src/wire/native/namespace-mapper.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+
+/** Connected sessions that share a pool. Each notes the frames that it has sent, and the memory that they lay in. */
+function open(count: number) {
+  const clock = new VirtualClock();
+  const pool = new FramePool();
+  const sessions = Array.from({ length: count }, () => {
+    const outbound = new Outbound(clock, Names.of(''), pool);
+    const sent: { readonly text: string; readonly memory: ArrayBufferLike }[] = [];
+    const transport = {
+      peer: 'test',
+      busy: false,
+      write: (frame: Buffer) => sent.push({ text: frame.toString('latin1'), memory: frame.buffer }) > 0,
+      end() {},
+    };
+    outbound.connect(transport);
+    const deliver = (text: string): void =>
+      outbound.deliver(Object.assign(new Delivery(), { bytes: Buffer.from(text), end: text.length }));
+    return { outbound, transport, sent, deliver };
+  });
+  return { sessions, turn: () => clock.advance(1) };
+}
+
+test('sessions that send one after the other use the same memory', () => {
+  const { sessions, turn } = open(50);
+  for (const { deliver } of sessions) {
+    deliver('x'.repeat(200_000));
+    turn();
+  }
+  expect(new Set(sessions.map(({ sent }) => sent[0]!.memory)).size).toBe(1);
+});
+
+test('the memory that a very large task took is not kept', () => {
+  const { sessions, turn } = open(1);
+  const { deliver, sent } = sessions[0]!;
+  for (const bytes of [4_000_000, 10]) {
+    deliver('x'.repeat(bytes));
+    turn();
+  }
+  expect(sent[0]!.memory.byteLength).toBeGreaterThan(4_000_000);
+  expect(sent[1]!.memory.byteLength).toBeLessThan(10_000);
+});
+
+test('when many sessions have sent large frames at once, little of their memory is kept', () => {
+  const { sessions, turn } = open(200);
+  for (const bytes of [200_000, 10]) {
+    for (const { deliver } of sessions) deliver('x'.repeat(bytes));
+    turn();
+  }
+  const kept = sessions.reduce((sum, { sent }) => sum + sent[1]!.memory.byteLength, 0);
+  expect(kept).toBeLessThan(10_000_000);
+});
+
+test.each([
+  [200, 200_000],
+  [3000, 10],
+])('after %i sessions have sent %i bytes at once, memory is used again as before', (count, bytes) => {
+  const { sessions, turn } = open(count);
+  for (const { deliver } of sessions) deliver('x'.repeat(bytes));
+  turn();
+  const { deliver, sent } = sessions[0]!;
+  for (let frame = 0; frame < 2; frame++) {
+    deliver('x'.repeat(200_000));
+    turn();
+  }
+  expect(sent[2]!.memory === sent[1]!.memory).toBe(true);
+});
+
+test('a few bytes for a client that does not read keep little memory, whatever they were written into', () => {
+  const { sessions, turn } = open(2);
+  const [quick, slow] = [sessions[0]!, sessions[1]!];
+  quick.deliver('x'.repeat(200_000));
+  turn();
+  slow.transport.busy = true;
+  slow.deliver('for slow');
+  slow.outbound.rest();
+  slow.transport.busy = false;
+  slow.outbound.drained();
+  expect(slow.sent[0]!.text).toContain('for slow');
+  expect(slow.sent[0]!.memory.byteLength).toBeLessThan(10_000);
+});
+
+test("a frame that waits for its connection stays the session's own, and one that is dropped reaches nobody", () => {
+  const { sessions, turn } = open(3);
+  const [slow, gone, quick] = [sessions[0]!, sessions[1]!, sessions[2]!];
+  slow.transport.busy = gone.transport.busy = true;
+  slow.deliver('for slow');
+  gone.deliver('for gone');
+  turn();
+  gone.outbound.disconnect();
+  gone.outbound.close();
+  quick.deliver('for quick');
+  turn();
+  slow.transport.busy = false;
+  slow.outbound.drained();
+  const heard = sessions.map(({ sent }) => sent.flatMap(({ text }) => text.match(/for [a-z]+/g)));
+  expect(heard).toEqual([['for slow'], [], ['for quick']]);
+});

@@ -1,0 +1,90 @@
+import { expect, test } from '@jest/globals';
+import { create } from '@bufbuild/protobuf';
+import { TaskFinder } from '../../../../src/api/tasks/lookup.ts';
+import type { GetTaskResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { GetTaskRequestSchema, TaskState } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { Policy } from '../../../../src/auth/policy/policy.ts';
+import { ANONYMOUS } from '../../../../src/auth/policy/principal.ts';
+import { Rights } from '../../../../src/auth/policy/permissions.ts';
+import { ANYBODY } from '../../../support/admission.ts';
+import { SimBrokers } from '../../../support/sim-brokers.ts';
+
+test.each([
+  ['split', [1, 4]],
+  ['split anew', [4, 3]],
+  ['put together again', [4, 1]],
+])('a task that is held while its capability is %s is found, and cancelled', (_, spreads) => {
+  const world = new SimBrokers(8);
+  const [one, two] = world.start('a', 'b');
+  const split = (spread: number): void => {
+    const { cluster } = one!.broker;
+    const { version } = cluster.layout()!.rules;
+    const rules = [{ pool: 'default', taskTypes: 'ocr', spread }];
+    cluster.place({ version, defaultPool: 'default', rules }, (error) => expect(error).toBeUndefined());
+    world.clock.advance(5000);
+  };
+  split(spreads[0]!);
+  const worker = two!.connect({
+    hello: { incarnation: 1 },
+    attach: [{ attachment: 1, mailbox: 'type:ocr', window: 20 }],
+  });
+  world.clock.advance(100);
+  const ids = Array.from({ length: 12 }, (_task, index) => `${index}`);
+  worker.say({ publish: [{ batch: 1n, tasks: ids.map((id) => ({ id, to: 'type:ocr' })) }] });
+  world.clock.advance(100);
+  expect(worker.deliveries).toHaveLength(12);
+  split(spreads[1]!);
+
+  const finders = world.brokers.map(({ broker }) => new TaskFinder(broker, world.clock));
+  const finder = finders[0]!;
+  const found: (GetTaskResponse | undefined)[] = [];
+  const outcomes: (CancelOutcome | undefined)[] = [];
+  for (const taskId of ids) {
+    const request = create(GetTaskRequestSchema, { mailbox: 'type:ocr', taskId });
+    finder.get(request, ANYBODY, (error, response) => {
+      if (error) throw error;
+      found.push(response);
+    });
+  }
+  world.clock.advance(1000);
+  expect(found.map((response) => response?.task?.state)).toEqual(ids.map(() => TaskState.RUNNING));
+  for (const [index, taskId] of ids.entries()) {
+    const mailbox = index % 2 ? 'type:ocr' : '';
+    finder.cancel({ mailbox, taskId, reason: '' }, ANYBODY, (_error, outcome) => outcomes.push(outcome));
+  }
+  world.clock.advance(1000);
+  expect(outcomes).toEqual(ids.map(() => CancelOutcome.CANCELLED));
+  expect(worker.aborted).toHaveLength(12);
+});
+
+test('a broadcast is found with its content, however many agents have a copy, also by who may see only some', () => {
+  const world = new SimBrokers(1, { taskBytes: 100_000 });
+  const [one, two] = world.start('a', 'b');
+  const agents = Array.from({ length: 100 }, (_, index) => `agent-${index}`);
+  const attach = agents.map((mailbox, index) => ({ attachment: index + 1, mailbox, window: 1 }));
+  const payload = Buffer.alloc(99_000, 'x');
+  one!.connect({ hello: { incarnation: 1 }, attach });
+  world.clock.advance(1000);
+  one!
+    .connect({ hello: { incarnation: 1 } })
+    .say({ publish: [{ batch: 1n, tasks: [{ id: 'news', to: '*', payload }] }] });
+  world.clock.advance(1000);
+
+  const rights = Rights.of(ANONYMOUS, Policy.read({ rules: [{ who: ['*'], read: ['agent-7'] }] }, 'test'));
+  const reader = { ...ANYBODY, rights, judged: () => rights };
+  const request = create(GetTaskRequestSchema, { taskId: 'news', includeTask: true });
+  const found = [one!, two!].map(({ broker }) => {
+    let answer: GetTaskResponse | undefined;
+    new TaskFinder(broker, world.clock).get(request, reader, (error, response) => {
+      if (error) throw error;
+      answer = response;
+    });
+    world.clock.advance(1000);
+    return answer?.task;
+  });
+  expect(found.map((task) => [task?.mailbox, task?.task?.payload.length])).toEqual([
+    ['agent-7', payload.length],
+    ['agent-7', payload.length],
+  ]);
+});

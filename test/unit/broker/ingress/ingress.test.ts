@@ -1,0 +1,482 @@
+import { describe, expect, test } from '@jest/globals';
+import { Atlas } from '../../../../src/core/placement/shard-map.ts';
+import { DuplicateStatus } from '../../../../src/core/shard/recent-duplicates.ts';
+import { Kind } from '../../../../src/core/shard/task-table.ts';
+import { Ingress } from '../../../../src/broker/ingress/ingress.ts';
+import { Ticket } from '../../../../src/broker/ingress/batch-ack.ts';
+import { Metrics } from '../../../../src/obs/metrics.ts';
+import { HubError, limitReached } from '../../../../src/std/errors.ts';
+import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import { Entry, entryBody } from '../../../../src/wire/records/entry.ts';
+import { taskFacts } from '../../../../src/wire/native/task-scan.ts';
+import { readTasks } from '../../../../src/wire/records/tasks-record.ts';
+import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
+import type { Done } from '../../../../src/std/done.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+import { HeldLog } from '../../../support/held-log.ts';
+import { SeededRandom } from '../../../support/random.ts';
+import { batchOf, taskBytes } from '../../../support/tasks.ts';
+
+// With two shards, they live in different ones.
+const HERE = 'planner';
+const THERE = 'coder';
+
+class Door {
+  readonly clock = new VirtualClock();
+  readonly log = new HeldLog(2);
+  readonly metrics = new Metrics({ clock: this.clock, taskTypes: 10 });
+  full: HubError | undefined;
+  /** The mailbox that is {@link full}; by default, all are. */
+  fullMailbox: string | undefined;
+  known = false;
+  /** Whether somebody else is asked what is known, who has yet to answer. */
+  asks = false;
+  readonly asked: Done<readonly boolean[]>[] = [];
+  /** The duplicate checks that were sent to owners. */
+  readonly checks: { indexes: readonly number[]; answer: (statuses: DuplicateStatus[]) => void }[] = [];
+  /** The indexes in `check_duplicates` of the next batches. */
+  checked: number[] = [];
+  closed: HubError | undefined;
+  level = 2;
+  recipients = [0, 0];
+  exact = [true, true];
+  readonly ingress = new Ingress({
+    log: this.log,
+    atlas: Atlas.plain(2),
+    clock: this.clock,
+    random: new SeededRandom(1),
+    metrics: this.metrics,
+    known: new TextCache(64),
+    taskBytes: 10_000,
+    batchTasks: 3,
+    level: () => this.level,
+    checkDuplicates: (_shard, { indexes }, answer) => this.checks.push({ indexes, answer }),
+    fullness: {
+      crammed: () => undefined,
+      full: (_shard, mailbox) => (mailbox === (this.fullMailbox ?? mailbox) ? this.full : undefined),
+      known: (_shard, hashes, answer) => {
+        if (this.asks) this.asked.push(answer);
+        else
+          answer(
+            undefined,
+            // Nothing has no hash.
+            Array.from({ length: hashes.length / 4 }, (_, at) => this.known && hashes[4 * at] !== 0),
+          );
+      },
+      closed: () => this.closed,
+      recipients: (shard) => this.recipients[shard]!,
+      isExact: (shard) => this.exact[shard]!,
+    },
+  });
+
+  /** Publishes a batch; what is known of it is filled in as it comes. */
+  publish(...tasks: readonly Partial<TaskFields>[]) {
+    const known = this.receive(...tasks);
+    this.clock.advance(0);
+    return known;
+  }
+
+  /** The same, but the turn of the event loop does not end. */
+  receive(...tasks: readonly Partial<TaskFields>[]) {
+    const known: { refused?: string[]; ids: string[]; reached: number[]; duplicates?: boolean[] } = {
+      ids: [],
+      reached: [],
+    };
+    const { bytes, ranges } = batchOf(...tasks.map(taskBytes));
+    const ticket = new Ticket(tasks.length, ({ refused }) => {
+      known.refused = refused.map(
+        ({ index, error }) => `${index} ${error.code} ${error.limit ?? error.field ?? ''}`,
+      );
+    });
+    this.ingress.publish(bytes, ranges, {
+      origin: '00000000000000a1',
+      ticket,
+      assigned: (index, id) => (known.ids[index] = id),
+      recipients: (index, count) => (known.reached[index] = count),
+      duplicates: {
+        isChecked: (index) => this.checked.includes(index),
+        report: (index, isDuplicate) => ((known.duplicates ??= [])[index] = isDuplicate),
+      },
+    });
+    return known;
+  }
+
+  /** The ids in each record that was appended, with its shard. */
+  get appended(): string[] {
+    return this.log.appends.map(({ shard, append: { bytes } }) => {
+      const ids: string[] = [];
+      readTasks(bytes, new Entry(), new TextCache(64), {
+        begin() {},
+        entry: ({ offset }) => ids.push(taskFacts(entryBody(bytes, offset)).id),
+      });
+      return `${shard}: ${ids.join(' ')}`;
+    });
+  }
+}
+
+describe('a published task', () => {
+  test('has its outcome when the log has it, and not before', () => {
+    const door = new Door();
+    const known = door.publish({ id: 'a' }, { id: 'b' });
+    expect([door.log.waiting, known.refused]).toEqual([1, undefined]);
+    expect(door.ingress.waitingBytes).toBeGreaterThan(0);
+    door.log.store();
+    expect([known.refused, door.ingress.waitingBytes]).toEqual([[], 0]);
+  });
+
+  test('waits for its own shard only; a batch, for all of its shards', () => {
+    const door = new Door();
+    const both = door.publish({ id: 'a', to: HERE }, { id: 'b', to: THERE });
+    expect(new Set(door.log.appends.map(({ shard }) => shard))).toEqual(new Set([0, 1]));
+    door.log.store();
+    expect(both.refused).toBeUndefined();
+    door.log.store();
+    expect(both.refused).toEqual([]);
+  });
+
+  test('leaves at once when nothing is on its way, else with all that came meanwhile', () => {
+    const door = new Door();
+    for (const id of ['a', 'b', 'c']) door.publish({ id });
+    expect(door.log.waiting).toBe(1);
+    door.log.store();
+    expect(door.appended).toEqual([expect.stringMatching(/: a$/), expect.stringMatching(/: b c$/)]);
+  });
+
+  test.each<[string, boolean, number, string[]]>([
+    ['that is small waits for the others of its turn', true, 5000, ['a c', 'b']],
+    ['that is large does not, if the log can begin to store it', true, 9000, ['a', 'b']],
+    ['that is large does, if the log waits for them, too', false, 9000, ['a c', 'b']],
+  ])('%s', (_, sendsAtOnce, bytes, records) => {
+    const door = new Door();
+    door.log.sendsAtOnce = sendsAtOnce;
+    const payload = new Uint8Array(bytes);
+    door.receive({ id: 'a', to: HERE, payload }, { id: 'b', to: THERE, payload });
+    door.publish({ id: 'c', to: HERE });
+    expect(door.appended.map((record) => record.slice(3))).toEqual(records);
+  });
+
+  test('that is large waits, too, if much has come in its turn; not in the next one', () => {
+    const door = new Door();
+    door.log.sendsAtOnce = true;
+    const payload = new Uint8Array(9000);
+    for (let batch = 0; batch < 10; batch++) door.receive({ to: HERE, payload });
+    door.receive({ to: THERE, payload });
+    expect(door.log.waiting).toBe(1);
+    door.clock.advance(0);
+    while (door.log.waiting > 0) door.log.store();
+    door.receive({ to: THERE, payload });
+    expect(door.log.waiting).toBe(1);
+  });
+
+  test('without an id gets one, which is told and stands in the log', () => {
+    const door = new Door();
+    const { ids } = door.publish({}, { id: 'mine' }, {});
+    expect(new Set([ids[0], ids[2]]).size).toBe(2);
+    expect(ids[1]).toBeUndefined();
+    expect(door.appended).toEqual([expect.stringMatching(new RegExp(`: ${ids[0]} mine ${ids[2]}$`))]);
+  });
+
+  test('with a delay waits from when it came, whatever the clock of its publisher says', () => {
+    const door = new Door();
+    const due: number[] = [];
+    door.publish({ delayMs: 500 }, { delayMs: 500, notBeforeMs: 1 }, { notBeforeMs: 7 });
+    readTasks(door.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
+      begin() {},
+      entry: ({ notBefore }) => due.push(notBefore),
+    });
+    expect(due).toEqual([door.clock.now() + 500, door.clock.now() + 500, 7]);
+  });
+
+  test('that repeats says first when it is due, and is refused if it can not be kept to', () => {
+    const door = new Door();
+    const repeat = { cron: '* * * * *', timeZone: '' };
+    const refused = (fields: Partial<TaskFields>): string | undefined => door.publish(fields).refused?.[0];
+    expect(refused({ repeat, to: '*' })).toBe('0 invalid task.repeat');
+    expect(refused({ repeat, delayMs: 1 })).toBe('0 invalid task.delay_ms');
+    expect(refused({ repeat, notBeforeMs: 1 })).toBe('0 invalid task.not_before_ms');
+    expect(refused({ repeat, deadlineMs: 1 })).toBe('0 invalid task.deadline_ms');
+    expect(refused({ repeat, id: 'x'.repeat(201) })).toBe('0 invalid task.id');
+    expect(refused({ repeat: { cron: '0 0 30 2 *', timeZone: '' } })).toBe('0 invalid task.repeat.cron');
+    expect(refused({ repeat: { ...repeat, timeZone: 'Mars' } })).toBe('0 invalid task.repeat.time_zone');
+    expect(refused({ repeat })).toBeUndefined();
+    door.level = 1;
+    expect(refused({ repeat })).toBe('0 precondition task.repeat');
+
+    const entries: { kind: number; notBefore: number; deadline: number }[] = [];
+    readTasks(door.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
+      begin() {},
+      entry: ({ kind, notBefore, deadline }) => entries.push({ kind, notBefore, deadline }),
+    });
+    const minute = 60_000 * Math.ceil(door.clock.now() / 60_000);
+    expect(entries).toEqual([{ kind: Kind.schedule, notBefore: minute, deadline: 0 }]);
+  });
+
+  test('with a time to live expires that long after it came, whatever the clock of its publisher says', () => {
+    const door = new Door();
+    const deadlines: number[] = [];
+    door.publish({ ttlMs: 500, deadlineMs: 1 }, { deadlineMs: 7 }, { ttlMs: 8.64e15 });
+    readTasks(door.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {
+      begin() {},
+      entry: ({ deadline }) => deadlines.push(deadline),
+    });
+    expect(deadlines).toEqual([door.clock.now() + 500, 7, 8.64e15]);
+  });
+
+  test('that is refused says what was wrong, and the others of its batch are taken', () => {
+    const door = new Door();
+    const known = door.publish(
+      { id: 'a', to: '' },
+      { id: 'b', payload: 'x'.repeat(10_000) },
+      { id: 'c' },
+      { id: 'd' },
+    );
+    door.log.store();
+    expect(known.refused).toEqual([
+      '0 invalid task.to',
+      '1 exhausted limits.taskBytes',
+      '3 exhausted limits.batchTasks',
+    ]);
+    expect(door.appended).toEqual([expect.stringMatching(/: c$/)]);
+    expect(door.metrics.limits.of('limits.taskBytes').value).toBe(1);
+  });
+
+  test('for a mailbox that is full, or a broker that takes nothing, never reaches the log', () => {
+    const door = new Door();
+    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    expect(door.publish({ id: 'a' }).refused).toEqual(['0 exhausted limits.mailboxDepth']);
+    door.closed = new HubError('unavailable', 'this broker is draining');
+    expect(door.publish({ id: 'a' }, { id: 'b' }).refused).toEqual(['0 unavailable ', '1 unavailable ']);
+    expect(door.log.appends).toEqual([]);
+  });
+});
+
+test('a full mailbox takes nothing, and the others that a batch goes to take theirs', () => {
+  const door = new Door();
+  door.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
+  door.fullMailbox = HERE;
+  const known = door.publish({ id: 'a', to: THERE }, { id: 'b', to: HERE }, { id: 'c', to: THERE });
+  door.log.store();
+  expect(known.refused).toEqual(['1 exhausted limits.mailboxDepth']);
+  expect(door.appended).toEqual([expect.stringContaining('a c')]);
+});
+
+describe('an append', () => {
+  test('that is undecided is tried again, the same under the same id, and holds back what came after it', () => {
+    const door = new Door();
+    const known = door.publish({ id: 'a' });
+    door.publish({ id: 'b' });
+    door.log.refuse('unavailable');
+    door.clock.advance(1000);
+    const [first, again] = door.log.appends.map(({ append }) => append);
+    expect([door.log.appends.length, again]).toEqual([2, first]);
+    expect(known.refused).toBeUndefined();
+    door.log.store();
+    expect(known.refused).toEqual([]);
+    expect(door.log.appends.at(-1)!.append.id).not.toBe(first!.id);
+  });
+
+  test.each([0, -3_600_000])(
+    'that stays undecided is given up, and what came after it goes on (clock set by %d ms)',
+    (ms) => {
+      const door = new Door();
+      const known = door.publish({ id: 'a' });
+      const next = door.publish({ id: 'b' });
+      door.clock.set(ms);
+      for (let second = 0; second < 20 && !known.refused; second++) {
+        door.log.refuse('unavailable');
+        door.clock.advance(1000);
+      }
+      expect(known.refused).toEqual(['0 unavailable ']);
+      door.log.store();
+      expect(next.refused).toEqual([]);
+    },
+  );
+
+  test('that stays undecided is not waited for twice: what came after it has waited as well', () => {
+    const door = new Door();
+    const known = door.publish({ id: 'a' });
+    door.clock.advance(1000);
+    const next = door.publish({ id: 'b' });
+    while (!known.refused) {
+      door.log.refuse('unavailable');
+      door.clock.advance(1000);
+    }
+    expect(next.refused).toBeUndefined();
+    door.log.refuse('unavailable');
+    expect(next.refused).toEqual(['0 unavailable ']);
+  });
+
+  test('that is said again is not refused: what was accepted is there', () => {
+    const door = new Door();
+    door.known = true;
+    const again = door.publish({ id: 'a' });
+    door.log.refuse('exhausted');
+    expect(again.refused).toEqual([]);
+    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    expect(door.publish({ id: 'a' }).refused).toEqual([]);
+  });
+
+  test('that repeats is refused also if one with its id is there: it may say something else', () => {
+    const door = new Door();
+    door.known = true;
+    const task = { id: 'a', repeat: { cron: '0 7 * * *', timeZone: '' } };
+    const again = door.publish(task);
+    door.log.refuse('exhausted');
+    expect(again.refused).toEqual(['0 exhausted ']);
+    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    expect(door.publish(task).refused).toEqual(['0 exhausted limits.mailboxDepth']);
+  });
+
+  test('that is said again while the first is on its way is not refused before that has arrived', () => {
+    const door = new Door();
+    door.publish({ id: 'a' });
+    door.publish({ id: 'b' });
+    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    const again = door.publish({ id: 'b' });
+    door.log.store();
+    expect(again.refused).toBeUndefined();
+    door.known = true;
+    door.log.store();
+    expect(again.refused).toEqual([]);
+  });
+
+  test('is neither refused nor done until it is known whether it was accepted before', () => {
+    const door = new Door();
+    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
+    door.asks = true;
+    const published = door.publish({ id: 'a' }, { id: 'b' }, { id: 'c' });
+    expect(published.refused).toBeUndefined();
+    const [a, b, c] = door.asked;
+    a!(undefined, [true]);
+    b!(undefined, [false]);
+    c!(new HubError('unavailable', 'the owner is silent'), undefined);
+    expect(published.refused).toEqual(['1 exhausted limits.mailboxDepth', '2 unavailable ']);
+  });
+
+  test('that finds the log full is refused at once', () => {
+    const door = new Door();
+    const known = door.publish({ id: 'a' }, { id: 'b' });
+    door.log.refuse('exhausted');
+    expect(known.refused).toEqual(['0 exhausted ', '1 exhausted ']);
+  });
+});
+
+describe('a broadcast', () => {
+  test('goes once to each shard where somebody listens, under one id, and is done when all have it', () => {
+    const door = new Door();
+    door.recipients = [2, 3];
+    const known = door.publish({ to: '*' });
+    expect([known.reached, door.appended]).toEqual([[5], [`0: ${known.ids[0]}`, `1: ${known.ids[0]}`]]);
+    door.log.store();
+    expect(known.refused).toBeUndefined();
+    door.log.store();
+    expect(known.refused).toEqual([]);
+  });
+
+  test('goes in any case to shards where agents may be of whom this broker has not heard yet', () => {
+    const door = new Door();
+    door.exact = [true, false];
+    const known = door.publish({ to: '*' });
+    expect([known.reached, door.appended]).toEqual([[0], [`1: ${known.ids[0]}`]]);
+  });
+
+  test('that one shard could not take is refused, once', () => {
+    const door = new Door();
+    door.recipients = [2, 3];
+    const known = door.publish({ id: 'news', to: '*' });
+    door.log.refuse('exhausted');
+    door.log.store();
+    expect(known.refused).toEqual(['0 exhausted ']);
+    expect(door.metrics.refused.of('exhausted').value).toBe(1);
+  });
+
+  test('that all shards have accepted before is not refused when it is said again, however full they are', () => {
+    const door = new Door();
+    door.recipients = [2, 3];
+    door.closed = limitReached('limits.memoryHighWaterBytes', 'there is no memory', 1000);
+    const refused = ['0 exhausted limits.memoryHighWaterBytes'];
+    expect(door.publish({ id: 'news', to: '*' })).toMatchObject({ refused, reached: [] });
+    expect(door.metrics.refused.of('exhausted').value).toBe(1);
+    door.known = true;
+    expect(door.publish({ id: 'news', to: '*' })).toMatchObject({ refused: [], reached: [5] });
+    door.asks = true;
+    const partly = door.publish({ id: 'news', to: '*' });
+    door.asked[0]!(undefined, [true]);
+    door.asked[1]!(undefined, [false]);
+    expect(partly).toMatchObject({ refused, reached: [] });
+    expect(door.log.appends).toEqual([]);
+  });
+
+  test('that reaches nobody says so, and is done', () => {
+    const known = new Door().publish({ to: '*' });
+    expect([known.reached, known.refused]).toEqual([[0], []]);
+  });
+});
+
+test('parcels of another shard travel with the tasks, and their sender is told when they are stored', () => {
+  const door = new Door();
+  const told: unknown[] = [];
+  door.publish({ id: 'a', to: HERE });
+  const { shard } = door.log.appends[0]!;
+  const entry = Buffer.alloc(36);
+  entry.writeUInt32LE(36);
+  const parcel = { number: 4, mailbox: 'reply:a', type: '', entry, sequence: 1 };
+  door.ingress.forward(shard, 1 - shard, [parcel], (error) => told.push(error));
+  door.log.store();
+  expect(told).toEqual([]);
+  door.log.store();
+  expect(told).toEqual([undefined]);
+});
+
+test('what comes from another cluster is refused if it is larger than anything that is accepted here', () => {
+  const door = new Door();
+  const refused: unknown[] = [];
+  const bring = (bytes: number): void => {
+    const ticket = new Ticket(1, (outcome) =>
+      refused.push(...outcome.refused.map(({ error }) => error.limit)),
+    );
+    door.ingress.bring({ mailbox: HERE, type: '', entry: Buffer.alloc(bytes) }, 0, ticket);
+  };
+  bring(10_000 + 10_000);
+  bring(10_000 + 100_000);
+  expect(refused).toEqual(['limits.taskBytes']);
+});
+
+describe('duplicate checks', () => {
+  test('only the batch with checked tasks waits for the owner, and gets the status of each', () => {
+    const door = new Door();
+    const unchecked = door.receive({ id: 'generated' });
+    door.checked = [0, 1, 2];
+    const checked = door.publish({ id: 'a' }, { id: 'b' }, { id: 'c' });
+    door.log.store();
+    expect([unchecked.refused, checked.refused]).toEqual([[], undefined]);
+    expect(door.checks.map(({ indexes }) => indexes)).toEqual([[1, 2, 3]]);
+    door.checks[0]!.answer([DuplicateStatus.duplicate, DuplicateStatus.unknown, DuplicateStatus.created]);
+    expect(checked).toMatchObject({ refused: [], duplicates: [true, undefined, false] });
+  });
+
+  test('no owner is asked about a record without checked tasks', () => {
+    const door = new Door();
+    door.publish({ id: 'a' });
+    door.log.store();
+    expect(door.checks).toEqual([]);
+  });
+
+  test('the status is unknown after a repeated append, which may have stored the record twice', () => {
+    const door = new Door();
+    door.checked = [0];
+    const known = door.publish({ id: 'a' });
+    door.log.refuse('unavailable');
+    door.clock.advance(5000);
+    door.log.store();
+    expect([known.refused, known.duplicates, door.checks]).toEqual([[], undefined, []]);
+  });
+
+  test('a known task for a full mailbox is acknowledged as a duplicate', () => {
+    const door = new Door();
+    door.checked = [0];
+    door.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
+    door.known = true;
+    expect(door.publish({ id: 'a' })).toMatchObject({ refused: [], duplicates: [true] });
+  });
+});

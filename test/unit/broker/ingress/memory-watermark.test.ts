@@ -1,0 +1,88 @@
+import { expect, test } from '@jest/globals';
+import type { Cluster, Member } from '../../../../src/cluster/cluster.ts';
+import { MemoryMark } from '../../../../src/broker/ingress/memory-watermark.ts';
+import type { Owner } from '../../../../src/broker/owner/owner.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+
+const MARK = 1000;
+
+function markOf(memory: () => number, held: number, members: readonly Partial<Member>[]) {
+  const clock = new VirtualClock();
+  let collected = 0;
+  const state = { batches: { retainedBytes: held }, tasks: { count: 0 } };
+  const mark = new MemoryMark({
+    clock,
+    cluster: { self: 'a', members: () => members } as unknown as Cluster,
+    owners: () => [{ state } as unknown as Owner],
+    memory,
+    collect: () => collected++,
+    mark: MARK,
+  });
+  return { clock, mark, collected: () => collected };
+}
+
+test('a broker takes no tasks while its memory is above the mark, and takes them again', () => {
+  let memory = MARK;
+  const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
+  mark.look();
+  expect(mark.exceeded()).toBeUndefined();
+  memory++;
+  clock.advance(100);
+  mark.look();
+  expect(mark.exceeded()).toMatchObject({
+    code: 'exhausted',
+    limit: 'limits.memoryHighWaterBytes',
+    retryAfterMs: 1000,
+    message:
+      'the broker needs more than 1000 bytes of memory; add workers, read the results that wait, or add memory (limits.memoryHighWaterBytes)',
+  });
+  expect(collected()).toBe(1);
+  memory--;
+  clock.advance(100);
+  mark.look();
+  expect(mark.exceeded()).toBeUndefined();
+});
+
+test('a clock that was set back does not keep it from looking', () => {
+  let memory = 2 * MARK;
+  const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
+  mark.look();
+  clock.set(-3_600_000);
+  mark.look();
+  expect(collected()).toBe(2);
+  memory = 0;
+  clock.advance(100);
+  mark.look();
+  expect(mark.exceeded()).toBeUndefined();
+});
+
+test('garbage is collected now and then while it is above the mark, and never below', () => {
+  let memory = 2 * MARK;
+  const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
+  for (let time = 0; time < 100; time++) {
+    clock.advance(100);
+    mark.look();
+  }
+  expect(collected()).toBe(2);
+  memory = MARK;
+  for (let time = 0; time < 100; time++) {
+    clock.advance(100);
+    mark.look();
+  }
+  expect(collected()).toBe(2);
+});
+
+test.each([
+  [1, 0],
+  [2, 601],
+  [3, 301],
+  [4, 201],
+])(
+  'of %d brokers of a pool each keeps room for its part of what another one holds, in whole bytes',
+  (count, reserve) => {
+    const members = Array.from({ length: count }, (_, index) => ({ id: 'abcd'[index]!, pool: 'p' }));
+    const { mark } = markOf(() => 600, 601, [...members, { id: 'x', pool: 'q' }]);
+    mark.look();
+    expect(mark.needed).toBe(600 + reserve);
+  },
+);

@@ -1,0 +1,35 @@
+import { expect, test } from '@jest/globals';
+import type { Shards } from '../../../src/broker/shard-manager.ts';
+import { Upkeeps } from '../../../src/broker/maintenance-scheduler.ts';
+import { MemoryLog } from '../../../src/log/memory.ts';
+import { VirtualClock } from '../../support/clock.ts';
+
+const RETENTION = { taskMs: 1, resultMs: 1, deadLetterMs: 1, deadPerMailbox: 1, resultsPerMailbox: 1 };
+
+function upkeepsOf(clock: VirtualClock, turned: () => void): Upkeeps {
+  return new Upkeeps({
+    log: new MemoryLog({ clock, shards: 4 }),
+    clock,
+    shards: { count: 4, owner: () => undefined } as unknown as Shards,
+    retention: RETENTION,
+    thrift: undefined,
+    everyMs: 1000,
+    turned,
+  });
+}
+
+test('every shard has its turn in the time of a round', () => {
+  const clock = new VirtualClock();
+  let turns = 0;
+  upkeepsOf(clock, () => turns++).start();
+  clock.advance(3000);
+  expect(turns).toBe(3 * 4);
+});
+
+test('a broker that ends in the middle of a round begins no other turn', () => {
+  const clock = new VirtualClock();
+  const upkeeps = upkeepsOf(clock, () => upkeeps.stop());
+  upkeeps.start();
+  clock.advance(3000);
+  expect(clock.pending).toBe(0);
+});

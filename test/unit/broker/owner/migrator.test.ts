@@ -1,0 +1,124 @@
+import { describe, expect, test } from '@jest/globals';
+import fc from 'fast-check';
+import type { PlacementRule } from '../../../../src/core/placement/rules.ts';
+import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+
+import type { Found } from '../../../support/town.ts';
+import { POOLS, SHARDS, Town } from '../../../support/town.ts';
+
+const RULES: readonly (readonly PlacementRule[])[] = [
+  [],
+  [{ pool: 'other', agents: 'planner' }],
+  [{ pool: 'other', agents: '*' }],
+  [{ pool: 'other', taskTypes: 'ocr', spread: 3 }],
+  [{ pool: 'default', taskTypes: 'ocr', spread: 2 }],
+];
+
+describe('what the rules place elsewhere', () => {
+  test('moves with its order, its dead letters and its deadline, and is known at both ends', () => {
+    const town = new Town();
+    const ids = Array.from({ length: 50 }, (_, index) => `t${index}`);
+    town.publish(...ids.map((id) => ({ to: 'planner', id })));
+    town.publish({ to: 'planner', id: 'urgent', deadlineMs: 60_000 + town.clock.now() });
+    town.kill('t7');
+    town.place([{ pool: 'other', agents: 'planner' }], true);
+    town.settle();
+    const moved = town.tasks;
+    expect(new Set(moved.map(({ shard }) => shard)).size).toBe(1);
+    expect(moved[0]!.shard).toBeGreaterThanOrEqual(2);
+    expect(moved.filter(({ dead }) => !dead).map(({ id }) => id)).toEqual([
+      ...ids.filter((id) => id !== 't7'),
+      'urgent',
+    ]);
+    expect(moved.filter(({ dead }) => dead)).toMatchObject([{ id: 't7', mailbox: 'dead:planner' }]);
+    // An edge that has not heard of it still sends to where they were.
+    town.edge.change({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
+    town.publish(...ids.map((id) => ({ to: 'planner', id })));
+    town.settle();
+    town.place([{ pool: 'other', agents: 'planner' }], true);
+    town.publish(...ids.map((id) => ({ to: 'planner', id })));
+    town.settle();
+    expect(town.tasks).toHaveLength(51);
+    town.clock.advance(60_000);
+    expect(town.tasks.find(({ id }) => id === 'urgent')).toMatchObject({ dead: true });
+  });
+
+  test('takes kept results along, so that nobody works for them again', () => {
+    const town = new Town();
+    const task = { to: 'type:ocr', id: 'a', requester: 'eve', keepResult: true };
+    const kept = (): Found[] => town.tasks.filter(({ mailbox }) => mailbox !== 'reply:eve');
+    town.publish(task);
+    town.complete('a');
+    expect(kept()).toMatchObject([{ id: 'a', mailbox: 'dead:reply:type:ocr', dead: true }]);
+    for (const rules of [RULES[3]!, RULES[4]!, RULES[0]!]) {
+      town.place(rules, true);
+      town.settle();
+      town.publish(task);
+      town.settle();
+      const [{ mailbox, shard } = { mailbox: '', shard: -1 }, ...others] = kept();
+      expect(others).toEqual([]);
+      expect(town.owned.shardOf(mailbox)).toBe(shard);
+    }
+  });
+
+  test('can be cancelled at any moment', () => {
+    const rules = [{ pool: 'other', taskTypes: 'ocr', spread: 3 }];
+    for (let steps = 0; steps < 50; steps++) {
+      const town = new Town();
+      town.publish({ to: 'type:ocr', id: 'a' });
+      town.place(rules, true);
+      let left = steps;
+      town.clock.run(() => left-- === 0);
+      expect([steps, town.cancel('type:ocr', 'a')]).toEqual([steps, CancelOutcome.CANCELLED]);
+      town.settle();
+      expect(town.tasks).toEqual([]);
+    }
+  });
+
+  test('is looked at again, however much of it has come', () => {
+    const town = new Town();
+    town.publish({ to: 'planner', id: 'a' });
+    const { mover } = town.owners.find(({ state }) => state.tasks.count === 1)!;
+    for (let times = 0; times < 200_000; times++) mover.movedHere(0);
+    expect(() => mover.reconsider()).not.toThrow();
+  });
+
+  test('ends up there once, whatever is published, dies, changes and restarts in between', () => {
+    const step = fc.oneof(
+      { weight: 4, arbitrary: fc.record({ publish: fc.constantFrom('planner', 'coder', 'type:ocr') }) },
+      { weight: 1, arbitrary: fc.record({ kill: fc.nat(20) }) },
+      { weight: 2, arbitrary: fc.record({ rules: fc.nat(RULES.length - 1), edgeFirst: fc.boolean() }) },
+      { weight: 1, arbitrary: fc.record({ restart: fc.nat(SHARDS - 1) }) },
+      { weight: 1, arbitrary: fc.record({ advance: fc.nat(30) }) },
+    );
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
+        const town = new Town();
+        const published: string[] = [];
+        const publish = (to: string): void => {
+          const id = `t${published.length}`;
+          published.push(id);
+          town.publish({ to, id }, { to, id });
+        };
+        for (const one of steps) {
+          if ('publish' in one) publish(one.publish);
+          else if ('kill' in one) town.kill(`t${one.kill}`);
+          else if ('rules' in one) town.place(RULES[one.rules]!, one.edgeFirst, () => publish('type:ocr'));
+          else if ('restart' in one) town.start(one.restart);
+          else town.clock.advance(one.advance);
+        }
+        town.settle();
+        const found = town.tasks;
+        expect(found.map(({ id }) => id).sort()).toEqual([...published].sort());
+        for (const { mailbox, shard } of found) {
+          expect(town.owned.shardOf(mailbox)).toBe(shard);
+          const living = mailbox.replace('dead:', '').replace(/~\d$/, '');
+          const lanes = town.owned.lanes(living);
+          expect(lanes.concat(lanes.map((lane) => `dead:${lane}`))).toContain(mailbox);
+        }
+        for (const { state } of town.owners) expect(state.outbox.size).toBe(0);
+      }),
+      { numRuns: 60 },
+    );
+  });
+});

@@ -1,0 +1,122 @@
+import { expect, test } from '@jest/globals';
+import type { Consumer, Sink } from '../../../../src/broker/owner/consumer.ts';
+import { Owner } from '../../../../src/broker/owner/owner.ts';
+import { Turns } from '../../../../src/broker/owner/namespace-scheduler.ts';
+import { qualified } from '../../../../src/core/namespace.ts';
+import { MemoryLog } from '../../../../src/log/memory.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+import { ownerOptions } from '../../../support/owner.ts';
+import { taskBytes, taskRecord } from '../../../support/tasks.ts';
+
+const PAYLOAD = Buffer.alloc(1024);
+const ENDLESS = 1_000_000;
+
+/** One owner whose mailboxes are full, and workers of several namespaces that take whatever they are given. */
+class Crowd {
+  /** Whose task was delivered, one after the other. */
+  readonly delivered: string[] = [];
+  /** Deliveries that there is room for, for all together. */
+  room = Infinity;
+  private readonly clock = new VirtualClock();
+  private readonly log = new MemoryLog({ clock: this.clock, shards: 1 });
+  private readonly owner: Owner;
+  private readonly wanted: { readonly namespace: string; readonly mailbox: string }[] = [];
+  private readonly consumers: Consumer[] = [];
+
+  constructor(weights: Readonly<Record<string, number>>) {
+    const { clock, log } = this;
+    const turns = new Turns(clock, (namespace) => weights[namespace]!);
+    this.owner = new Owner(ownerOptions({ clock, log, turns, strangersUntil: () => clock.now() }));
+  }
+
+  /** So many tasks wait in that mailbox of the namespace, and a worker will come for them. */
+  add(namespace: string, mailbox: string, tasks: number): void {
+    const to = qualified(namespace, mailbox);
+    const entries = Array.from({ length: tasks }, (_, index) =>
+      taskBytes({ id: `${index}`, to, payload: PAYLOAD }),
+    );
+    const bytes = taskRecord(this.clock.now(), ...entries);
+    this.log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
+    this.wanted.push({ namespace, mailbox: to });
+  }
+
+  /** All workers are there before the first task is delivered. */
+  begin(): void {
+    const { owner, clock } = this;
+    owner.follow(() => owner.begin(0, () => {}));
+    clock.advance(100);
+    for (const { namespace, mailbox } of this.wanted) this.consumers.push(this.worker(namespace, mailbox));
+    owner.deliver();
+    clock.advance(0);
+  }
+
+  /** There is room again, and each is told so, always in the same order. */
+  drained(room: number): void {
+    this.room = room;
+    for (const consumer of this.consumers) this.owner.resume(consumer);
+    this.clock.advance(0);
+  }
+
+  /** How much of the first deliveries each namespace got. */
+  counts(among: number): Readonly<Record<string, number>> {
+    const counts: Record<string, number> = {};
+    for (const name of this.delivered.slice(0, among)) counts[name] = (counts[name] ?? 0) + 1;
+    return counts;
+  }
+
+  private worker(namespace: string, mailbox: string): Consumer {
+    const sink = {
+      session: `${this.consumers.length}`.padStart(16, '0'),
+      ready: () => this.room > 0,
+      deliver: () => {
+        this.room--;
+        this.delivered.push(namespace);
+      },
+    };
+    return this.owner.attach(mailbox, {
+      sink: sink as unknown as Sink,
+      number: 1,
+      agent: mailbox,
+      listener: false,
+      window: ENDLESS,
+      maxWindow: ENDLESS,
+      attachedAt: 0,
+      types: new Set(),
+      taskIds: new Set(),
+    });
+  }
+}
+
+test('a namespace with ten times the tasks and mailboxes gets no more than its half, until the others have all', () => {
+  const crowd = new Crowd({ greedy: 1, modest: 1 });
+  for (let mailbox = 0; mailbox < 10; mailbox++) crowd.add('greedy', `${mailbox}`, 1000);
+  crowd.add('modest', '0', 1000);
+  crowd.begin();
+  const { greedy = 0, modest } = crowd.counts(crowd.delivered.lastIndexOf('modest') + 1);
+  expect(modest).toBe(1000);
+  expect(greedy).toBeGreaterThan(850);
+  expect(greedy).toBeLessThan(1150);
+  expect(crowd.delivered).toHaveLength(11_000);
+});
+
+test('weights are heeded, that of the default namespace too', () => {
+  const crowd = new Crowd({ '': 3, tenant: 1 });
+  crowd.add('tenant', 'a', 3000);
+  crowd.add('', 'a', 3000);
+  crowd.begin();
+  const { tenant = 0, '': rest = 0 } = crowd.counts(3000);
+  expect(rest / tenant).toBeGreaterThan(2.5);
+  expect(rest / tenant).toBeLessThan(3.5);
+});
+
+test('nobody takes all the room of a link because it is told first that there is some', () => {
+  const crowd = new Crowd({ first: 1, second: 1 });
+  crowd.add('first', 'a', 5000);
+  crowd.add('second', 'a', 5000);
+  crowd.room = 0;
+  crowd.begin();
+  for (let time = 0; time < 5; time++) crowd.drained(1000);
+  const { first = 0, second = 0 } = crowd.counts(5000);
+  expect(first + second).toBe(5000);
+  expect(Math.abs(first - second)).toBeLessThan(500);
+});

@@ -1,0 +1,30 @@
+import { expect, test } from '@jest/globals';
+import { Forwarder } from '../../../../src/broker/owner/outbox-relay.ts';
+import type { Journal } from '../../../../src/broker/owner/journal.ts';
+import { Outbox } from '../../../../src/core/shard/outbox.ts';
+import type { ShardState } from '../../../../src/core/shard/state.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+import { SeededRandom } from '../../../support/random.ts';
+
+test('parcels of two epochs leave apart: a record counts on from the number of its first one', () => {
+  const outbox = new Outbox(2);
+  for (const number of [1, 2, 1001, 1002])
+    outbox.add(1, { number, mailbox: 'reply:planner', type: '', entry: new Uint8Array(8), sequence: 1 });
+  const sent: number[][] = [];
+  const forwarder = new Forwarder({
+    shard: 0,
+    state: { outbox } as ShardState,
+    journal: { record: { forwarded() {} }, touch() {} } as unknown as Journal,
+    forward: (_destination, _source, parcels, done) => {
+      sent.push(parcels.map(({ number }) => number));
+      done(undefined);
+    },
+    clock: new VirtualClock(),
+    random: new SeededRandom(1),
+  });
+  forwarder.runAll();
+  expect(sent).toEqual([
+    [1, 2],
+    [1001, 1002],
+  ]);
+});

@@ -1,0 +1,228 @@
+import { expect, test } from '@jest/globals';
+import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/consumer.ts';
+import { Owner } from '../../../../src/broker/owner/owner.ts';
+import { Trials } from '../../../../src/broker/owner/poison-detector.ts';
+import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
+import { MemoryLog } from '../../../../src/log/memory.ts';
+import { WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import type { Delivery } from '../../../../src/wire/native/delivery.ts';
+import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+import { ownerOptions } from '../../../support/owner.ts';
+import { taskBytes, taskRecord } from '../../../support/tasks.ts';
+
+const GRACE_MS = 1000;
+/** After this time, a worker may get another suspect. */
+const PAUSE_MS = 3 * GRACE_MS;
+const HOUR_MS = 3_600_000;
+const NOBODY = new Set<string>();
+
+/** A broker with two shards, whose workers take all that they get, and die when a test says so. */
+class Hall {
+  readonly clock = new VirtualClock();
+  private readonly log = new MemoryLog({ clock: this.clock, shards: 2 });
+  private trials = new Trials(GRACE_MS);
+  private owners = this.begin();
+  private workers = 0;
+  private readonly running = new Map<string, { lease: LeaseName; attempt: number }[]>();
+
+  /** Another process takes over, and knows only the log. */
+  restart(): void {
+    for (const owner of this.owners) owner.stop();
+    this.trials = new Trials(GRACE_MS);
+    this.owners = this.begin();
+  }
+
+  private begin(): readonly Owner[] {
+    const { clock, log, trials } = this;
+    const delivery = { maxAttempts: 5, backoffInitialMs: 1, backoffMaxMs: 1, maxRunMs: 0 };
+    const owners = [0, 1].map((shard) => new Owner(ownerOptions({ shard, clock, log, trials, delivery })));
+    for (const owner of owners) owner.follow(() => owner.begin(0, () => {}));
+    clock.advance(10);
+    for (const owner of owners) owner.deliver();
+    return owners;
+  }
+
+  publish(shard: number, ...ids: string[]): void {
+    const bytes = taskRecord(this.clock.now(), ...ids.map((id) => taskBytes({ id, to: 'type:ask' })));
+    this.log.append(shard, { subject: 'tasks', bytes, id: '' }, () => {});
+    this.clock.advance(10);
+  }
+
+  /** Starts a worker for both shards. Returns its session. */
+  work(): string {
+    const session = String(++this.workers).padStart(16, '0');
+    const running: { lease: LeaseName; attempt: number }[] = [];
+    this.running.set(session, running);
+    const sink = {
+      session,
+      ready: () => true,
+      deliver: ({ lease, attempt }: Delivery) => running.push({ lease: { ...lease! }, attempt }),
+      leaseKept() {},
+      leaseEnded() {},
+    } as unknown as Sink;
+    const spec: ConsumerSpec = {
+      ...{ sink, number: 1, agent: 'ann', listener: false, window: 100, maxWindow: 100, attachedAt: 0 },
+      ...{ types: NOBODY, taskIds: NOBODY },
+    };
+    for (const owner of this.owners) owner.attach('type:ask', spec);
+    this.clock.advance(10);
+    return session;
+  }
+
+  /** The attempts that the worker is at, of all tasks that it has got. */
+  attempts(session: string): number[] {
+    return this.running.get(session)!.map(({ attempt }) => attempt);
+  }
+
+  /** What the latest task of the first shard waits for. */
+  why(): WaitCause | undefined {
+    const [owner] = this.owners;
+    return waitOf(owner!, [...owner!.state.tasks.slots()].at(-1)!, this.clock.now())?.cause;
+  }
+
+  complete(session: string, index: number): void {
+    const { lease } = this.running.get(session)!.splice(index, 1)[0]!;
+    const owner = this.owners[lease.shard]!;
+    owner.endings.succeed(owner.holders.open(lease), 'ann', undefined, this.clock.now());
+    owner.settled(() => {});
+    this.clock.advance(10);
+  }
+
+  /** The worker dies, which is noticed after the grace period. */
+  die(session: string): void {
+    this.clock.advance(GRACE_MS);
+    const killer = this.trials.end(session, this.clock.now());
+    for (const owner of this.owners) owner.sessionGone(session, true, killer);
+    this.clock.advance(10);
+  }
+}
+
+/** A hall where two workers have died with these tasks, by shard, so that they are suspects. */
+function suspects(...shards: readonly (readonly string[])[]): Hall {
+  const hall = new Hall();
+  for (const [shard, ids] of shards.entries()) hall.publish(shard, ...ids);
+  hall.die(hall.work());
+  const second = hall.work();
+  expect(hall.attempts(second)).toEqual(shards.flat().map(() => 2));
+  hall.die(second);
+  return hall;
+}
+
+test('a worker gets one suspect at a time, and all other tasks beside it', () => {
+  const hall = suspects(['a', 'b', 'c']);
+  hall.publish(0, 'd', 'e');
+  const [one, two] = [hall.work(), hall.work()];
+  expect([hall.attempts(one), hall.attempts(two)]).toEqual([[3, 1, 1], [3]]);
+  hall.complete(one, 0);
+  expect([hall.attempts(one), hall.attempts(two)]).toEqual([[1, 1, 3], [3]]);
+});
+
+test('so it does from all mailboxes of a broker', () => {
+  const hall = suspects(['a'], ['b']);
+  const worker = hall.work();
+  expect(hall.attempts(worker)).toEqual([3]);
+  hall.complete(worker, 0);
+  hall.clock.advance(GRACE_MS);
+  expect(hall.attempts(worker)).toEqual([3]);
+});
+
+test('one that takes long does not keep the others waiting for ever', () => {
+  const hall = suspects(['a', 'b']);
+  const worker = hall.work();
+  hall.clock.advance(PAUSE_MS / 2);
+  expect(hall.attempts(worker)).toEqual([3]);
+  hall.clock.advance(PAUSE_MS);
+  expect(hall.attempts(worker)).toEqual([3, 3]);
+});
+
+test('if a worker dies soon after it has got a suspect, only that one has lost an attempt', () => {
+  const hall = suspects(['a'], ['b']);
+  hall.publish(0, 'c');
+  const worker = hall.work();
+  expect(hall.attempts(worker)).toEqual([3, 1]);
+  hall.die(worker);
+  const [one, two] = [hall.work(), hall.work()];
+  expect([...hall.attempts(one), ...hall.attempts(two)].sort()).toEqual([1, 3, 4]);
+});
+
+test('if it dies later, the suspect has lost none: it would have killed it as soon as the others', () => {
+  const hall = suspects(['a']);
+  hall.publish(0, 'c');
+  const worker = hall.work();
+  hall.clock.advance(PAUSE_MS);
+  hall.die(worker);
+  expect(hall.attempts(hall.work())).toEqual([3, 2]);
+});
+
+test('but no task is excused for ever', () => {
+  const hall = suspects(['a']);
+  let deaths = 2;
+  for (let worker = hall.work(); hall.attempts(worker)[0] === 3; worker = hall.work()) {
+    hall.clock.advance(deaths * PAUSE_MS);
+    hall.die(worker);
+    expect(++deaths).toBeLessThan(20);
+  }
+});
+
+test('tasks whose workers were lost after different times come back together', () => {
+  const hall = new Hall();
+  hall.publish(0, 'a', 'b', 'c');
+  for (const minutes of [30, 5, 50, 9]) {
+    const worker = hall.work();
+    expect(hall.attempts(worker)).toHaveLength(3);
+    hall.clock.advance(minutes * 60_000);
+    hall.die(worker);
+  }
+  expect(hall.attempts(hall.work())).toEqual([2, 2, 2]);
+});
+
+test('and so do tasks that workers have had for hours, whenever these were lost', () => {
+  const hall = new Hall();
+  hall.publish(0, 'a', 'b', 'c');
+  for (const attempt of [1, 2, 3]) {
+    const worker = hall.work();
+    expect(hall.attempts(worker)).toEqual([attempt, attempt, attempt]);
+    hall.clock.advance(2 * HOUR_MS);
+    hall.die(worker);
+  }
+});
+
+test('a task that kills slowly takes the blame, though the worker has got another suspect meanwhile', () => {
+  const hall = new Hall();
+  hall.publish(0, 'poison', 'b');
+  for (const attempts of [
+    [1, 1],
+    [2, 2],
+    [3, 3],
+    [4, 3],
+    [5, 3],
+  ]) {
+    const worker = hall.work();
+    hall.clock.advance(1.5 * PAUSE_MS);
+    expect(hall.attempts(worker)).toEqual(attempts);
+    hall.die(worker);
+  }
+  expect(hall.attempts(hall.work())).toEqual([3]);
+});
+
+test('the next owner knows the suspects, and who works on one', () => {
+  const hall = suspects(['a', 'b', 'c']);
+  hall.restart();
+  const worker = hall.work();
+  expect(hall.attempts(worker)).toEqual([3]);
+  hall.clock.advance(100);
+  hall.restart();
+  hall.die(worker);
+  const others = [hall.work(), hall.work(), hall.work()];
+  expect(others.flatMap((other) => hall.attempts(other)).sort()).toEqual([3, 3, 4]);
+});
+
+test('a suspect says that it waits for a worker without another one', () => {
+  const hall = suspects(['a', 'b']);
+  expect(hall.why()).toBe(WaitCause.NO_WORKER);
+  const worker = hall.work();
+  expect(hall.why()).toBe(WaitCause.SUSPECT);
+  hall.complete(worker, 0);
+  expect(hall.why()).toBe(WaitCause.WORK);
+});

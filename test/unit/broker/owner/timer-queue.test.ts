@@ -1,0 +1,18 @@
+import { expect, test } from '@jest/globals';
+import { Alarms } from '../../../../src/broker/owner/timer-queue.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+
+test('alarms of many tasks for the same time leave room for other things in between', () => {
+  const clock = new VirtualClock();
+  const events: (number | string)[] = [];
+  const alarms = new Alarms(clock, (slots) => {
+    events.push([...slots].length);
+    clock.soon(() => events.push('others'));
+  });
+  for (let slot = 0; slot < 2500; slot++) alarms.set(slot, clock.now() + 100);
+  alarms.open();
+  clock.advance(99);
+  expect(events).toEqual([]);
+  clock.advance(1);
+  expect(events).toEqual([1000, 'others', 1000, 'others', 500, 'others']);
+});

@@ -1,0 +1,455 @@
+import { fromBinary } from '@bufbuild/protobuf';
+import { silent } from '../../../../src/std/logger.ts';
+import { describe, expect, test } from '@jest/globals';
+import { Atlas } from '../../../../src/core/placement/shard-map.ts';
+import { Applier } from '../../../../src/broker/owner/replay.ts';
+import { Endings } from '../../../../src/broker/owner/transitions.ts';
+import { Holders } from '../../../../src/broker/owner/lease-table.ts';
+import { Decided, Decisions } from '../../../../src/broker/owner/uncommitted.ts';
+import { Journal } from '../../../../src/broker/owner/journal.ts';
+import { Parcels } from '../../../../src/broker/owner/outbox-writer.ts';
+import { Agenda } from '../../../../src/broker/owner/task-timers.ts';
+import { Recorder } from '../../../../src/broker/owner/watch-buffer.ts';
+import { Tick } from '../../../../src/broker/owner/group-commit.ts';
+import { Trials } from '../../../../src/broker/owner/poison-detector.ts';
+import { idKey } from '../../../../src/std/hash/id-hash.ts';
+import { ReadyQueues } from '../../../../src/core/shard/ready-queues.ts';
+import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
+import { Subscriptions } from '../../../../src/core/shard/subscription.ts';
+import { Flag, State } from '../../../../src/core/shard/task-table.ts';
+import { Metrics } from '../../../../src/obs/metrics.ts';
+import { entryBody, entryHash } from '../../../../src/wire/records/entry.ts';
+import { readFailure } from '../../../../src/wire/records/failure-text.ts';
+import { ResultSchema, type Result } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import type { Posting } from '../../../../src/wire/records/owner-record.ts';
+import type { TaskFields } from '../../../../src/wire/native/task.ts';
+import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+import { HeldLog, operations, postings } from '../../../support/held-log.ts';
+import { SeededRandom } from '../../../support/random.ts';
+import { partRecord, resultRecord, taskBytes, taskRecord } from '../../../support/tasks.ts';
+
+const NOW = 5000;
+const SHARDS = 2;
+
+class Desk {
+  readonly clock = new VirtualClock();
+  readonly log = new HeldLog(SHARDS);
+  readonly state = new ShardState(SHARDS);
+  readonly decisions = new Decisions();
+  readonly metrics = new Metrics({ clock: this.clock, taskTypes: 10 });
+  private readonly applier = new Applier(this.state, new TextCache(64), idKey(''));
+  private readonly journal = new Journal({
+    log: this.log,
+    clock: this.clock,
+    random: new SeededRandom(1),
+    logger: silent,
+    shard: 0,
+    tick: new Tick(this.clock, 1),
+    leaseTag: () => undefined,
+    applied: () => this.state.ownerSequence,
+    fenced: (error) => {
+      throw error;
+    },
+  });
+  private readonly holders = new Holders({
+    shard: 0,
+    state: this.state,
+    ready: new ReadyQueues(this.state),
+    agenda: new Agenda(this.state, this.clock, () => {}),
+    subscriptions: new Subscriptions('round-robin'),
+    decisions: this.decisions,
+    journal: this.journal,
+    trials: new Trials(1000),
+    maxRunMs: 0,
+    retaken: () => {},
+    aborted: () => {},
+    freed: () => {},
+    ended: () => {},
+  });
+  readonly parcels = new Parcels({
+    shard: 0,
+    atlas: Atlas.plain(SHARDS),
+    state: this.state,
+    journal: this.journal,
+    known: new TextCache(64),
+  });
+  readonly endings = new Endings({
+    state: this.state,
+    journal: this.journal,
+    parcels: this.parcels,
+    decisions: this.decisions,
+    holders: this.holders,
+    trials: new Trials(1000),
+    recorder: new Recorder({ state: this.state, clock: this.clock, holders: this.holders }),
+    shard: 0,
+    delivery: { maxAttempts: 2, backoffInitialMs: 100, backoffMaxMs: 1000, maxRunMs: 0 },
+    metrics: this.metrics,
+    random: { float: () => 0, uint32: () => 7, token: () => '' },
+  });
+  private sequence = 0;
+
+  constructor() {
+    this.journal.open({ revision: 0, counter: 1 }, () => {});
+    this.log.store();
+  }
+
+  task(fields: Partial<TaskFields> = {}): number {
+    return this.apply(taskRecord(1000, taskBytes({ id: 'a', type: 'ocr', ...fields })));
+  }
+
+  taskIn(part: string, to: string): number {
+    return this.apply(partRecord(part, 1000, taskBytes({ id: 'a', type: 'ocr', to, requester: 'asker' })));
+  }
+
+  result(): number {
+    return this.apply(resultRecord(1000, 'reply:asker', 1));
+  }
+
+  /** Applies what the owner has written. */
+  replay(record: Uint8Array): void {
+    this.applier.apply(++this.sequence, 'owner', record);
+  }
+
+  private apply(record: Uint8Array): number {
+    this.applier.apply(++this.sequence, 'tasks', record);
+    this.decisions.fit(this.state.tasks.capacity);
+    return [...this.state.tasks.slots()].at(-1)!;
+  }
+
+  /** The records that were written since. */
+  written(): Uint8Array[] {
+    const before = this.log.appends.length;
+    this.clock.run(() => {
+      if (this.log.waiting > 0) this.log.store();
+      return false;
+    });
+    return this.log.appends.slice(before).map(({ append }) => append.bytes);
+  }
+
+  /** The names of the operations in each of these records. */
+  said(): string[] {
+    return this.written().map((record) =>
+      operations(record)
+        .map((one) => one.split(' ')[0])
+        .join(' '),
+    );
+  }
+}
+
+/** The results that these records post, and where to. */
+function posted(records: readonly Uint8Array[]): { posting: Posting; result: Result }[] {
+  return records
+    .flatMap(postings)
+    .map((posting) => ({ posting, result: fromBinary(ResultSchema, entryBody(posting.entry, 0)) }));
+}
+
+describe('a task that comes back for ever', () => {
+  test('is given up before a lease of a new delivery is called like one of a former one', () => {
+    const desk = new Desk();
+    const slot = desk.task({ requester: 'asker' });
+    desk.state.tasks.deliveries[slot] = 0xfffe;
+    desk.endings.giveBack(slot, NOW);
+    expect(desk.said()).toEqual(['release']);
+    desk.decisions.clear(slot);
+    desk.state.tasks.deliveries[slot] = 0xffff;
+    desk.endings.giveBack(slot, NOW);
+    const [posting] = posted(desk.written());
+    expect(posting?.result).toMatchObject({
+      outcome: Outcome.failed,
+      error: expect.stringContaining('65535'),
+    });
+  });
+
+  test('does so also if it is a result, which nobody takes', () => {
+    const desk = new Desk();
+    const slot = desk.result();
+    desk.state.tasks.deliveries[slot] = 0xffff;
+    desk.endings.retry(slot, '', 0, NOW);
+    expect(desk.said()).toEqual(['finish']);
+  });
+});
+
+describe('a task that was completed', () => {
+  test('ends, and its requester gets the result, in one record', () => {
+    const desk = new Desk();
+    const slot = desk.task({ requester: 'asker', contextId: 'talk' });
+    const payload = {
+      bytes: Buffer.from('done!'),
+      payloadStart: 0,
+      payloadEnd: 4,
+      contentTypeStart: 0,
+      contentTypeEnd: 0,
+    };
+    desk.endings.succeed(slot, 'worker', { ...payload, headers: undefined }, NOW);
+    expect(desk.decisions.decided[slot]).toBe(Decided.ending);
+    const records = desk.written();
+    expect(records.map((record) => operations(record).map((one) => one.split(' ')[0]))).toEqual([
+      ['finish', 'post'],
+    ]);
+    const [{ posting, result }] = posted(records) as [ReturnType<typeof posted>[0]];
+    expect(posting).toMatchObject({ mailbox: 'reply:asker', type: 'ocr' });
+    expect(result).toMatchObject({
+      taskId: 'a',
+      to: 'planner',
+      requester: 'asker',
+      outcome: Outcome.succeeded,
+      executor: 'worker',
+      attempts: 1,
+      finishedAtMs: BigInt(NOW),
+      contextId: 'talk',
+    });
+    expect(Buffer.from(result.payload).toString()).toBe('done');
+  });
+
+  test('leaves its result in its place if it says so, or fails if that is too large for one record', () => {
+    const succeed = (length: number): { said: string[]; result: Result | undefined } => {
+      const desk = new Desk();
+      const slot = desk.task({ requester: 'asker', keepResult: true });
+      const range = { payloadStart: 0, payloadEnd: length, contentTypeStart: 0, contentTypeEnd: 0 };
+      desk.endings.succeed(slot, '', { bytes: Buffer.alloc(length), ...range, headers: undefined }, NOW);
+      const records = desk.written();
+      expect(Math.max(...records.map((record) => record.length))).toBeLessThan(7 * 1024 * 1024);
+      const said = records.flatMap(operations).map((one) => one.split(' ')[0]!);
+      return { said, result: posted(records)[0]?.result };
+    };
+    expect(succeed(3_000_000)).toMatchObject({
+      said: ['finish', 'post', 'copy'],
+      result: { outcome: Outcome.succeeded },
+    });
+    const { said, result } = succeed(6_000_000);
+    expect(said).toEqual(['kill', 'post']);
+    expect(result).toMatchObject({
+      outcome: Outcome.failed,
+      error: expect.stringMatching(/^its result has 6000000 bytes, and at most 3145728 can be kept/),
+    });
+    expect(result?.payload.length).toBe(6_000_000);
+  });
+
+  test('has results whose names differ by where they go: placement rules may bring them together later on', () => {
+    const desk = new Desk();
+    const atlas = Atlas.plain(SHARDS);
+    const asking = (shard: number): string =>
+      Array.from({ length: 100 }, (_, index) => `asker-${index}`).find(
+        (name) => atlas.shardOf(`reply:${name}`) === shard,
+      )!;
+    for (const shard of [0, 1]) {
+      desk.endings.succeed(
+        desk.task({ id: `to ${shard}`, requester: asking(shard) }),
+        'worker',
+        undefined,
+        NOW,
+      );
+    }
+    const results = posted(desk.written()).map(({ posting }) => posting);
+    expect(results.map(({ destination }) => destination)).toEqual([0, 1]);
+    expect(results[0]!.number).toBe(results[1]!.number);
+    const [one, other] = results.map(({ entry }) => entryHash(entry, 0).join(' '));
+    expect(one).not.toBe(other);
+  });
+
+  test('says where it was sent, not the part of it that others have made before this broker heard of it', () => {
+    const desk = new Desk();
+    desk.endings.succeed(desk.taskIn('type:ocr~1', 'type:ocr'), 'worker', undefined, NOW);
+    expect(posted(desk.written())[0]?.result.to).toBe('type:ocr');
+  });
+
+  test('ends silently if nobody asked for a result', () => {
+    const desk = new Desk();
+    desk.endings.succeed(desk.task(), 'worker', undefined, NOW);
+    expect(desk.said()).toEqual(['finish']);
+  });
+
+  test('has a result whose number follows the last one, also those on their way', () => {
+    const desk = new Desk();
+    const known = (NOW + 5000) * 1000;
+    desk.state.outbox.forwarded(0, known);
+    desk.state.outbox.forwarded(1, known);
+    for (const id of ['a', 'b']) desk.endings.cancel(desk.task({ id, requester: 'asker' }), 'why', NOW);
+    expect(
+      posted(desk.written()).map(({ posting, result }) => [posting.number, result.taskId, result.error]),
+    ).toEqual([
+      [known + 1, 'a', 'why'],
+      [known + 2, 'b', 'why'],
+    ]);
+  });
+
+  test('has a result whose number no other owner has given out, though the log may have forgotten that', () => {
+    const desk = new Desk();
+    const numberAt = (id: string, now: number): number => {
+      desk.endings.cancel(desk.task({ id, requester: 'asker' }), 'why', now);
+      return posted(desk.written()).at(-1)!.posting.number;
+    };
+    expect(numberAt('a', NOW)).toBe(NOW * 1000 + 1);
+    expect(numberAt('b', NOW + 900)).toBe(NOW * 1000 + 2);
+    // It may have slept since, and another one been the owner.
+    expect(numberAt('c', NOW + 1900)).toBe((NOW + 1900) * 1000 + 1);
+    // And the clock may be set back.
+    expect(numberAt('d', NOW)).toBe((NOW + 1900) * 1000 + 2);
+  });
+});
+
+describe('a delivery that failed', () => {
+  test('is tried again after a pause that grows, or that the worker has asked for', () => {
+    const desk = new Desk();
+    const slot = desk.task({ maxAttempts: 9 });
+    const release = (attempts: number, asked: number): string => {
+      desk.state.tasks.attempts[slot] = attempts;
+      desk.endings.retry(slot, 'it broke', asked, NOW);
+      return operations(desk.written()[0]!)[0]!;
+    };
+    const { order } = desk.state.tasks;
+    expect(release(0, 0)).toBe(`release ${order[slot]} 7 ${slot} 0 ${NOW + 100} 0`);
+    expect(release(1, 0)).toContain(` ${NOW + 200}`);
+    expect(release(7, 0)).toContain(` ${NOW + 1000}`);
+    expect(release(0, 77)).toContain(` ${NOW + 77}`);
+    expect(desk.decisions.decided[slot]).toBe(Decided.returning);
+  });
+
+  test('of the last attempt makes it a dead letter, and tells its requester, in one record', () => {
+    const desk = new Desk();
+    const slot = desk.task({ requester: 'asker' });
+    desk.state.tasks.attempts[slot] = 1;
+    desk.endings.retry(slot, 'it broke', 0, NOW);
+    const records = desk.written();
+    expect(operations(records[0]!)[0]).toContain('attempts it broke');
+    expect(records).toHaveLength(1);
+    expect(posted(records)[0]!.result).toMatchObject({
+      outcome: Outcome.failed,
+      error: 'it broke',
+      attempts: 2,
+    });
+    expect([desk.metrics.dead.of('attempts').value, desk.metrics.taskTypes.of('ocr').failed.value]).toEqual([
+      1, 1,
+    ]);
+  });
+
+  test('leaves what its worker has sent with the error in the dead letter, if that is text', () => {
+    const deadLetter = (payload: Buffer, type = ''): string | undefined => {
+      const desk = new Desk();
+      const bytes = Buffer.concat([payload, Buffer.from(type)]);
+      const [payloadEnd, contentTypeEnd] = [payload.length, bytes.length];
+      const range = { payloadStart: 0, payloadEnd, contentTypeStart: payloadEnd, contentTypeEnd };
+      const by = { executor: 'worker', payload: { bytes, ...range, headers: undefined } };
+      const slot = desk.task();
+      desk.endings.giveUp(slot, 'rejected', 'it broke', NOW, by);
+      for (const record of desk.written()) desk.replay(record);
+      return readFailure(desk.state.deaths.get(slot)!.error).error;
+    };
+    expect(deadLetter(Buffer.from('on page 7'))).toBe('it broke\non page 7');
+    expect(deadLetter(Buffer.from('{"page":7}'), 'application/json')).toBe('it broke\n{"page":7}');
+    expect(deadLetter(Buffer.alloc(10_000, 'é'), 'text/plain')).toBe(`it broke\n${'é'.repeat(4087)}…`);
+    expect(deadLetter(Buffer.from([0xff, 0xd8]))).toBe('it broke');
+    expect(deadLetter(Buffer.from('GIF89a'), 'image/gif')).toBe('it broke');
+    expect(deadLetter(Buffer.alloc(0))).toBe('it broke');
+  });
+
+  test("of a broadcast's copy is not tried again, and makes no dead letter", () => {
+    const desk = new Desk();
+    const slot = desk.task({ maxAttempts: 9, requester: 'asker' });
+    desk.state.tasks.flags[slot] = desk.state.tasks.flags[slot]! | Flag.once;
+    desk.endings.retry(slot, 'it broke', 0, NOW);
+    expect(desk.said()).toEqual(['finish post']);
+  });
+
+  test.each([
+    [0, 100],
+    [77, 77],
+  ])('of a result is always tried again, when its reader has asked for that: %d', (asked, pause) => {
+    const desk = new Desk();
+    const slot = desk.result();
+    desk.state.tasks.attempts[slot] = 200;
+    desk.endings.retry(slot, 'it broke', asked, NOW);
+    expect(operations(desk.written()[0]!)[0]).toContain(` ${NOW + pause}`);
+  });
+
+  test('counts the delivery whose record is on its way', () => {
+    const desk = new Desk();
+    const slot = desk.task();
+    desk.decisions.decided[slot] = Decided.leasing;
+    desk.endings.giveBack(slot, NOW);
+    expect(operations(desk.written()[0]!)[0]).toBe(`release ${desk.state.tasks.order[slot]} 7 ${slot} 1 0 0`);
+  });
+});
+
+describe('a task whose time has passed', () => {
+  test('is a dead letter, and its requester learns that it was never tried', () => {
+    const desk = new Desk();
+    desk.endings.giveUp(desk.task({ requester: 'asker' }), 'deadline', 'too late', NOW);
+    const [{ result }] = posted(desk.written()) as [ReturnType<typeof posted>[0]];
+    expect(result).toMatchObject({ outcome: Outcome.expired, attempts: 0, error: 'too late' });
+    expect(desk.metrics.taskTypes.of('ocr').expired.value).toBe(1);
+  });
+
+  test('says why its last attempt has failed', () => {
+    const desk = new Desk();
+    const slot = desk.task({ requester: 'asker' });
+    desk.endings.retry(slot, 'the model was busy', 0, NOW);
+    desk.written();
+    desk.decisions.decided[slot] = Decided.nothing;
+    desk.endings.overdue(slot, true, NOW);
+    expect(posted(desk.written()).map(({ result }) => result.error)).toEqual([
+      'the deadline passed after an attempt that failed: the model was busy',
+    ]);
+  });
+
+  test('if it is a result, is gone without a word', () => {
+    const desk = new Desk();
+    desk.endings.giveUp(desk.result(), 'retention', '', NOW);
+    expect(desk.said()).toEqual(['finish']);
+  });
+});
+
+describe('a task that was written to listeners only', () => {
+  test('is done; who asked for it is remembered until the last result has come', () => {
+    const desk = new Desk();
+    desk.endings.delivered(desk.task({ requester: 'asker' }), NOW);
+    const awaited = { mailbox: 'planner', type: 'ocr', requester: 'asker' };
+    expect(desk.endings.awaited('a')).toMatchObject(awaited);
+    expect(desk.endings.awaited('a', 'coder')).toBeUndefined();
+    desk.endings.resolve('a', awaited, 0, Buffer.alloc(0), NOW);
+    expect(desk.endings.awaited('a', 'planner')).toMatchObject(awaited);
+    desk.endings.resolve('a', awaited, Outcome.succeeded, Buffer.alloc(0), NOW);
+    expect(desk.endings.awaited('a')).toBeUndefined();
+    expect(desk.said()).toEqual(['expect finish post resolved post']);
+  });
+
+  test('is simply done if nobody wants its result', () => {
+    const desk = new Desk();
+    desk.endings.delivered(desk.task(), NOW);
+    expect([desk.endings.awaited('a'), desk.said()]).toEqual([undefined, ['finish']]);
+  });
+});
+
+describe('a task whose worker was lost', () => {
+  /** Loses the worker of a task that has this history. Returns what happens to it, and its marks. */
+  function lose(maxAttempts: number, attempts: number, flags: number, counts: boolean): string {
+    const desk = new Desk();
+    const slot = desk.task({ maxAttempts });
+    desk.state.tasks.attempts[slot] = attempts;
+    desk.state.tasks.flags[slot] = flags;
+    const order = desk.state.tasks.order[slot]!;
+    desk.endings.lose(slot, { shard: 0, order: counts ? order : order + 1 }, NOW);
+    const [written] = desk.written();
+    desk.replay(written!);
+    const { tasks } = desk.state;
+    if (tasks.state[slot] === State.dead) return 'dead';
+    const marks = { [Flag.lost]: 'lost', [Flag.lost | Flag.suspect]: 'suspect' }[tasks.flags[slot]!];
+    return `${marks} after ${tasks.attempts[slot]}`;
+  }
+
+  test('is a suspect when that has happened twice, or when only one attempt is left', () => {
+    expect(lose(5, 0, 0, true)).toBe('lost after 1');
+    expect(lose(5, 1, Flag.lost, true)).toBe('suspect after 2');
+    expect(lose(5, 3, 0, true)).toBe('suspect after 4');
+    expect(lose(2, 0, 0, true)).toBe('suspect after 1');
+    expect(lose(5, 4, Flag.lost | Flag.suspect, true)).toBe('dead');
+  });
+
+  test('has lost no attempt if another task is to blame, but must not be tried more often than it allows', () => {
+    expect(lose(5, 0, 0, false)).toBe('lost after 0');
+    expect(lose(5, 0, Flag.lost, false)).toBe('suspect after 0');
+    expect(lose(5, 4, Flag.lost, false)).toBe('suspect after 4');
+    expect(lose(1, 0, 0, false)).toBe('dead');
+  });
+});

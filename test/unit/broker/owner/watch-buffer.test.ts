@@ -1,0 +1,79 @@
+import { create } from '@bufbuild/protobuf';
+import { beforeEach, expect, test } from '@jest/globals';
+import type { Recorder } from '../../../../src/broker/owner/watch-buffer.ts';
+import type { WatchTasksResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState, WatchTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Town } from '../../../support/town.ts';
+
+let town: Town;
+const recorder = (): Recorder => town.owners[town.edge.shardOf('planner')]!.recorder;
+const read = (after = '', types: string[] = [], mailbox = 'planner'): WatchTasksResponse =>
+  recorder().read(create(WatchTasksRequestSchema, { mailbox, types, after }));
+const ids = ({ events }: WatchTasksResponse): string[] => events.map(({ id }) => id);
+
+beforeEach(() => {
+  town = new Town();
+});
+
+test('tells each what has happened since their last call, and nobody what was before the first', () => {
+  town.publish({ id: 'before' });
+  const first = read();
+  expect(first).toMatchObject({ events: [], incomplete: false });
+  town.publish({ id: 'a', type: 'x' }, { id: 'b' }, { id: 'other', to: 'worker' });
+  const second = read(first.next);
+  expect(ids(second)).toEqual(['a', 'b']);
+  town.complete('a');
+  expect(read(second.next).events).toMatchObject([{ id: 'a', state: TaskState.SUCCEEDED, executor: 'ann' }]);
+  expect(ids(read(first.next, ['x']))).toEqual(['a', 'a']);
+  expect(read(read(second.next).next)).toMatchObject({ events: [], incomplete: false });
+});
+
+test('records nothing any more ten seconds after the last call, and says so to who comes back', () => {
+  const first = read();
+  town.clock.advance(9_000);
+  recorder().rest();
+  town.publish({ id: 'a' });
+  const second = read(first.next);
+  expect(ids(second)).toEqual(['a']);
+  town.clock.advance(11_000);
+  // Others still watch.
+  read('', [], 'worker');
+  recorder().rest();
+  town.publish({ id: 'b' });
+  expect(read(second.next)).toMatchObject({ events: [], incomplete: true });
+});
+
+test('says that something may be missing when another owner has taken over', () => {
+  const { next } = read();
+  town.start(town.edge.shardOf('planner'));
+  const answer = read(next);
+  expect(answer).toMatchObject({ events: [], incomplete: true });
+  town.publish({ id: 'a' });
+  expect(read(answer.next)).toMatchObject({ events: [{ id: 'a' }], incomplete: false });
+});
+
+test('records at most so much in a second, and goes on in the next one', () => {
+  const { next } = read();
+  const publish = (name: string): void => {
+    for (let batch = 0; batch < 3; batch++)
+      town.publish(...Array.from({ length: 1000 }, (_, index) => ({ id: `${name}-${batch}-${index}` })));
+  };
+  publish('first');
+  const first = read(next);
+  expect(first.incomplete).toBe(true);
+  expect(ids(first)).toHaveLength(2000);
+  town.clock.advance(1000);
+  town.publish({ id: 'later' });
+  expect(read(first.next)).toMatchObject({ events: [{ id: 'later' }], incomplete: false });
+});
+
+test('keeps the latest of large tasks, within a few megabytes', () => {
+  const { next } = read();
+  const payload = 'x'.repeat(900);
+  for (let batch = 0; batch < 4; batch++)
+    town.publish(...Array.from({ length: 1000 }, (_, index) => ({ id: `${batch}-${index}`, payload })));
+  const { events, incomplete } = read(next);
+  expect(incomplete).toBe(true);
+  expect(events.length).toBeGreaterThan(1000);
+  expect(events.at(-1)!.id).toBe('3-999');
+});

@@ -1,0 +1,346 @@
+import { describe, expect, test } from '@jest/globals';
+import type { ConsumerSpec } from '../../../../src/broker/owner/consumer.ts';
+import { seatOf } from '../../../../src/broker/sessions/binding.ts';
+import type { EdgeSession } from '../../../../src/broker/sessions/registry.ts';
+import { Relay } from '../../../../src/broker/remote/relay-client.ts';
+import { Trials } from '../../../../src/broker/owner/poison-detector.ts';
+import type { Claim, Cluster } from '../../../../src/cluster/cluster.ts';
+import type { Link } from '../../../../src/cluster/link.ts';
+import { HubError } from '../../../../src/std/errors.ts';
+import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
+import type { EdgeVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
+import { EdgeOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
+import { Delivery } from '../../../../src/wire/native/delivery.ts';
+import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import { OwnerOps } from '../../../../src/wire/peer/owner-ops.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+
+const SESSION = {
+  session: '0123456789abcdef',
+  incarnation: 1,
+  client: 'test',
+  connected: true,
+  seats: () => [],
+} as unknown as EdgeSession;
+const UNAVAILABLE = new HubError('unavailable', 'it is being taken over');
+const TOO_LATE = new HubError('precondition', 'the lease has ended');
+
+/** An owner at the other end of a link, which notes what settlements it is asked to take. */
+class FakeOwner {
+  readonly link: Link;
+  /** Calls of settlements that it was told. */
+  readonly asked: number[] = [];
+  /** Calls by which it was told what a session holds. */
+  readonly reconciles: number[] = [];
+  /** The names of all that it was told. */
+  readonly told: string[] = [];
+  /** What the sessions are called that it was told of. */
+  readonly refs: number[] = [];
+  private readonly relay: Relay;
+  private readonly written = new ByteWriter(1024);
+  private readonly reader = new EdgeOpsReader();
+
+  constructor(peer: string, relay: Relay) {
+    this.relay = relay;
+    this.link = { peer, writer: this.written, ready: true, touch() {}, close() {} };
+    relay.opened(this.link);
+  }
+
+  /** Reads what it was told since. */
+  hear(): readonly number[] {
+    const settle: EdgeVisitor['settle'] = (_ref, call) => this.asked.push(call);
+    const visitor = new Proxy(
+      {},
+      {
+        get: (_, name) => {
+          this.told.push(String(name));
+          if (name === 'reconcile')
+            return (_ref: number, _shard: number, call: number) => this.reconciles.push(call);
+          if (name === 'session') return (ref: number) => this.refs.push(ref);
+          return name === 'settle' ? settle : () => {};
+        },
+      },
+    );
+    const bytes = this.written.take();
+    this.reader.read(bytes, 0, bytes.length, visitor as EdgeVisitor);
+    return this.asked;
+  }
+
+  say(what: (ops: OwnerOps) => void): void {
+    const writer = new ByteWriter(1024);
+    what(new OwnerOps({ writer, touch() {} }));
+    const bytes = writer.take();
+    this.relay.received(this.link, bytes, 0, bytes.length);
+  }
+}
+
+/** A relay that has to settle one lease, and the answers to that. */
+class Bench {
+  readonly clock = new VirtualClock();
+  readonly relay: Relay;
+  readonly answers: (string | undefined)[] = [];
+  /** An owner of this broker has the shard, and has not heard yet that it was replaced. */
+  served = false;
+  private claim: Claim | undefined;
+  private counter = 0;
+
+  constructor() {
+    this.relay = new Relay({
+      cluster: { claim: () => this.claim } as unknown as Cluster,
+      clock: this.clock,
+      trials: new Trials(1000),
+      shards: () => 1,
+      serves: () => this.served,
+      replaced: () => {},
+    });
+  }
+
+  /** The shard is served by that broker now. */
+  serves(broker: string, { told = true } = {}): void {
+    this.claim = { broker, epoch: { revision: 1, counter: ++this.counter } };
+    if (told) this.relay.claimChanged(0);
+  }
+
+  /** Does that while the broker that serves the shard is not heard, and before the relay is told of it. */
+  unheard(run: () => void): void {
+    const { claim } = this;
+    this.claim = undefined;
+    run();
+    this.claim = claim;
+  }
+
+  settle(): void {
+    const bytes = Buffer.from('settlement');
+    this.relay.settle(SESSION, 0, bytes, 0, bytes.length, (error) => this.answers.push(error?.code));
+  }
+}
+
+describe('a settlement of a shard that is served elsewhere', () => {
+  test('is said to its next owner once, also if the former one has said that it can not take it', () => {
+    const bench = new Bench();
+    const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, bench.relay)) as [
+      FakeOwner,
+      FakeOwner,
+    ];
+    bench.serves('b');
+    bench.settle();
+    const [call] = former.hear() as [number];
+    former.say((ops) => ops.refused(call, UNAVAILABLE));
+    bench.serves('c');
+    bench.clock.advance(1000);
+    expect(next.hear()).toEqual([call]);
+    expect(bench.answers).toEqual([]);
+    next.say((ops) => ops.settled(call, 1));
+    expect(bench.answers).toEqual([undefined]);
+  });
+
+  test('is refused by its next owner alone', () => {
+    const bench = new Bench();
+    const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, bench.relay)) as [
+      FakeOwner,
+      FakeOwner,
+    ];
+    bench.serves('b');
+    bench.settle();
+    const [call] = former.hear() as [number];
+    bench.serves('c');
+    former.say((ops) => ops.refused(call, TOO_LATE));
+    expect(bench.answers).toEqual([]);
+    next.say((ops) => ops.refused(call, TOO_LATE));
+    expect(bench.answers).toEqual(['precondition']);
+  });
+
+  test('waits until the owner has been told of the shard in this epoch, and is not said twice', () => {
+    const bench = new Bench();
+    const owner = new FakeOwner('b', bench.relay);
+    bench.serves('b');
+    bench.serves('b', { told: false });
+    bench.settle();
+    expect(owner.hear()).toEqual([]);
+    bench.relay.claimChanged(0);
+    bench.relay.claimChanged(0);
+    bench.relay.left(0);
+    expect(owner.hear()).toHaveLength(1);
+  });
+
+  test('is said to an owner that is not heard just then, but was again before anybody was told', () => {
+    const bench = new Bench();
+    const owner = new FakeOwner('b', bench.relay);
+    bench.serves('b');
+    bench.unheard(() => bench.settle());
+    bench.relay.claimChanged(0);
+    expect(owner.hear()).toHaveLength(1);
+  });
+
+  test('is tried again at the same owner until that takes it', () => {
+    const bench = new Bench();
+    const owner = new FakeOwner('b', bench.relay);
+    bench.serves('b');
+    bench.settle();
+    const [call] = owner.hear() as [number];
+    owner.say((ops) => ops.refused(call, UNAVAILABLE));
+    expect(owner.hear()).toHaveLength(1);
+    bench.clock.advance(200);
+    expect(owner.hear()).toEqual([call, call]);
+  });
+});
+
+describe('a shard that another broker has taken from an owner of this one', () => {
+  const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
+
+  test('is reported when that owner has gone, with what it gave out: not when the link opens before', () => {
+    const bench = new Bench();
+    bench.served = true;
+    bench.serves('b', { told: false });
+    const owner = new FakeOwner('b', bench.relay);
+    bench.relay.claimChanged(0);
+    owner.hear();
+    expect(owner.told).toEqual([]);
+    bench.served = false;
+    bench.relay.hold(SESSION, LEASE, undefined);
+    bench.relay.left(0);
+    owner.hear();
+    expect(owner.told).toEqual(['session', 'reconcile', 'reported']);
+  });
+});
+
+describe('a session whose leases were handed back while nobody served their shard', () => {
+  const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
+
+  test('keeps what it lists when it comes back before anybody does', () => {
+    const bench = new Bench();
+    bench.relay.hold(SESSION, LEASE, undefined);
+    bench.relay.gone(SESSION.session, false);
+    bench.relay.reconcile(SESSION, 0, [LEASE]);
+    const owner = new FakeOwner('b', bench.relay);
+    bench.serves('b');
+    owner.hear();
+    expect(owner.told).toEqual(['session', 'reconcile', 'reported']);
+  });
+
+  test('is not remembered for whoever serves the shard next, if it held nothing there', () => {
+    const bench = new Bench();
+    bench.relay.reconcile(SESSION, 0, []);
+    bench.relay.gone(SESSION.session, false);
+    const owner = new FakeOwner('b', bench.relay);
+    bench.serves('b');
+    owner.hear();
+    expect(owner.told).toEqual(['reported']);
+  });
+
+  test('does not hold what its owner names that has gone, if its client has said since that it has nothing', () => {
+    const bench = new Bench();
+    const ended: LeaseName[] = [];
+    const session = { ...SESSION, leaseEnded: (lease: LeaseName) => ended.push(lease) };
+    bench.relay.reconcile(session, 0, []);
+    bench.relay.hold(session, LEASE, undefined);
+    expect(bench.relay.compare(session.session, 0, [], Infinity).missed).toEqual([]);
+    expect(ended).toEqual([LEASE]);
+  });
+});
+
+describe('a session of which an owner has heard an earlier connection last', () => {
+  const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
+
+  test('is told of anew, with all that the owner has forgotten, as another session', () => {
+    const bench = new Bench();
+    const owner = new FakeOwner('b', bench.relay);
+    bench.serves('b');
+    bench.relay.reconcile(SESSION, 0, [lease]);
+    bench.settle();
+    owner.hear();
+    owner.told.length = 0;
+    owner.say((ops) => ops.replaced(1, SESSION.incarnation - 1));
+    owner.hear();
+    expect(owner.told).toEqual(['moved', 'session', 'reconcile', 'settle']);
+    expect(owner.refs).toEqual([1, 2]);
+    // Nothing that it says about the former one counts.
+    owner.say((ops) => ops.replaced(1, SESSION.incarnation));
+    expect(owner.hear()).toHaveLength(2);
+  });
+});
+
+test('an owner hears also of a session that was detached while there was no link: what it gave it may be lost', () => {
+  const bench = new Bench();
+  const before = new FakeOwner('b', bench.relay);
+  bench.serves('b');
+  const nothing = new Set<string>();
+  const sizes = { window: 1, maxWindow: 1, attachedAt: 0 };
+  const spec = { number: 1, agent: 'ann', listener: false, ...sizes, types: nothing, taskIds: nothing };
+  bench.relay.attach(seatOf('ann', 0, spec as unknown as ConsumerSpec), SESSION);
+  bench.relay.closed(before.link);
+  const after = new FakeOwner('b', bench.relay);
+  after.hear();
+  expect(after.told).toEqual(['session', 'reconcile', 'reported']);
+});
+
+test('what an owner gives a session before it has heard the last word of what that holds does not count', () => {
+  const bench = new Bench();
+  const got: number[] = [];
+  const seat = () => undefined;
+  const session = { ...SESSION, seat, deliver: ({ lease }: Delivery) => got.push(lease!.order) };
+  const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
+  const owner = new FakeOwner('b', bench.relay);
+  bench.relay.reconcile(session, 0, [lease]);
+  // What is said to the broker of the former epoch may reach it in the next one.
+  bench.serves('b');
+  bench.serves('b');
+  owner.hear();
+  const [first, last] = owner.reconciles as [number, number];
+  const give = (order: number) =>
+    owner.say((ops) => ops.deliver(1, Object.assign(new Delivery(), { lease: { ...lease, order } })));
+  owner.say((ops) => ops.reconciled(1, 0, first));
+  give(6);
+  owner.say((ops) => ops.reconciled(1, 0, last));
+  give(7);
+  expect(got).toEqual([7]);
+});
+
+describe('a lease that neither its client nor its owner knows', () => {
+  const LEASE = { shard: 0, order: 5, tag: 7, delivery: 2, epoch: 1, slot: 3 };
+
+  test('ends, unless the task was given to the session anew since', () => {
+    const bench = new Bench();
+    const ended: LeaseName[] = [];
+    const session = { ...SESSION, leaseEnded: (lease: LeaseName) => ended.push(lease) };
+    bench.relay.hold(session, LEASE, undefined);
+    bench.relay.forsake(session, { ...LEASE, delivery: 1 });
+    expect(ended).toEqual([]);
+    bench.relay.forsake(session, LEASE);
+    expect(ended).toEqual([LEASE]);
+    expect(bench.relay.compare(session.session, 0, [], Infinity).missed).toEqual([]);
+  });
+});
+
+test('a lease ends when the owner of its shard says so, not when a former one does', () => {
+  const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
+  const bench = new Bench();
+  const ended: LeaseName[] = [];
+  const session = { ...SESSION, leaseEnded: (which: LeaseName) => ended.push(which) };
+  const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, bench.relay)) as [FakeOwner, FakeOwner];
+  bench.serves('b');
+  bench.relay.hold(session, lease, undefined);
+  bench.serves('c');
+  former.say((ops) => ops.ended(1, lease));
+  expect(ended).toEqual([]);
+  next.say((ops) => ops.ended(1, lease));
+  expect(ended).toEqual([lease]);
+});
+
+describe('a lease that its owner names once more', () => {
+  const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
+
+  test('counts, unless another one owns the shard by now', () => {
+    const bench = new Bench();
+    const kept: number[] = [];
+    const session = { ...SESSION, leaseKept: ({ order }: LeaseName) => kept.push(order) };
+    const owner = new FakeOwner('b', bench.relay);
+    bench.serves('b');
+    bench.relay.reconcile(session, 0, []);
+    owner.say((ops) => ops.kept(1, LEASE));
+    expect(kept).toEqual([5]);
+    bench.serves('c');
+    owner.say((ops) => ops.kept(1, { ...LEASE, order: 6 }));
+    expect(kept).toEqual([5]);
+  });
+});

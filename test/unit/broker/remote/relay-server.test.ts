@@ -1,0 +1,126 @@
+import { setImmediate } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { create, toBinary } from '@bufbuild/protobuf';
+import { expect, test } from '@jest/globals';
+import type { Barrier } from '../../../../src/broker/remote/takeover-barrier.ts';
+import { Guests } from '../../../../src/broker/remote/relay-server.ts';
+import type { Owner } from '../../../../src/broker/owner/owner.ts';
+import type { ProgressDesk } from '../../../../src/broker/sessions/progress.ts';
+import type { Sessions } from '../../../../src/broker/sessions/registry.ts';
+import type { Shards } from '../../../../src/broker/shard-manager.ts';
+import type { Link } from '../../../../src/cluster/link.ts';
+import { HubError } from '../../../../src/std/errors.ts';
+import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
+import { EdgeOps } from '../../../../src/wire/peer/gateway-ops.ts';
+import { SettlementSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/lease.ts';
+import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
+import { OwnerOpsReader } from '../../../../src/wire/peer/owner-ops.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+
+/** An owner of tasks that may be completed once each. */
+class Tasks {
+  readonly begun = { revision: 1, counter: 1 };
+  /** Whether its log answers. */
+  answers = true;
+  private readonly done = new Set<number>();
+  readonly holders = {
+    open: ({ order }: LeaseName): number => {
+      if (this.done.has(order)) throw new HubError('precondition', 'the lease has ended');
+      return order;
+    },
+    isHolder: () => true,
+    executor: () => '',
+  };
+  readonly endings = { succeed: (slot: number) => this.done.add(slot) };
+  readonly throttling = { settled: () => {} };
+
+  settled(durable: () => void): void {
+    if (this.answers) durable();
+  }
+}
+
+/** Guests, and the edge that tells of one of them. */
+class Bench {
+  owner = new Tasks();
+  private readonly guests = new Guests({
+    clock: new VirtualClock(),
+    shards: { owner: () => this.owner as unknown as Owner } as unknown as Shards,
+    sessions: { get: () => undefined, relay: () => {}, lose: () => {} } as unknown as Sessions,
+    progress: {} as ProgressDesk,
+    barrier: {} as Barrier,
+  });
+
+  /** Opens a link on which the edge says that a task is completed, and reads the answer to that. */
+  complete(call: number, order = 5): string {
+    const link: Link = {
+      peer: 'edge',
+      writer: new ByteWriter(1024),
+      ready: true,
+      touch() {},
+      close() {},
+    };
+    this.guests.opened(link);
+    const lease = Buffer.alloc(LEASE_BYTES);
+    writeLease(lease, 0, { shard: 0, order, tag: 7, delivery: 1, epoch: 1, slot: 3 });
+    const settlement = create(SettlementSchema, { lease, verdict: { case: 'completed', value: {} } });
+    const bytes = toBinary(SettlementSchema, settlement);
+    const writer = new ByteWriter(1024);
+    const ops = new EdgeOps({ writer, touch() {} });
+    ops.session(1, { id: '0123456789abcdef', incarnation: 1, client: 'test' });
+    ops.settle(1, call, bytes, 0, bytes.length);
+    const said = writer.take();
+    this.guests.received(link, said, 0, said.length);
+    const answers: string[] = [];
+    const visitor: Partial<OwnerVisitor> = {
+      settled: (first, count) => answers.push(`settled ${first} to ${first + count - 1}`),
+      refused: (of, { code }) => answers.push(`${code} ${of}`),
+    };
+    const answer = link.writer.take();
+    new OwnerOpsReader().read(answer, 0, answer.length, visitor as OwnerVisitor);
+    this.guests.closed(link);
+    return answers.join(', ');
+  }
+}
+
+test('a settlement that is said again on another link, since its answer was lost, is answered as the first time', () => {
+  const bench = new Bench();
+  expect(bench.complete(8)).toBe('settled 8 to 8');
+  expect(bench.complete(8)).toBe('settled 8 to 8');
+});
+
+test('so are those that were said while the log did not answer, however many they were', () => {
+  const bench = new Bench();
+  bench.owner.answers = false;
+  for (let call = 0; call < 25_000; call++) bench.complete(call, call);
+  bench.owner.answers = true;
+  expect(bench.complete(0, 0)).toBe('settled 0 to 0');
+});
+
+test('another settlement of the same lease is too late', () => {
+  const bench = new Bench();
+  expect(bench.complete(8)).toBe('settled 8 to 8');
+  expect(bench.complete(9)).toBe('precondition 9');
+});
+
+test('a settlement that was taken by a former owner alone is said to this one', () => {
+  const bench = new Bench();
+  expect(bench.complete(8)).toBe('settled 8 to 8');
+  bench.owner = new Tasks();
+  expect(bench.complete(8)).toBe('settled 8 to 8');
+  expect(bench.complete(9)).toBe('precondition 9');
+});
+
+test('an owner that has stopped is not kept in memory because of what it has taken', async () => {
+  const bench = new Bench();
+  bench.complete(8);
+  const former = new WeakRef(bench.owner);
+  bench.owner = new Tasks();
+  // What a WeakRef refers to stays until the end of the turn.
+  await setImmediate();
+  setFlagsFromString('--expose-gc');
+  (runInNewContext('gc') as () => void)();
+  expect(former.deref()).toBeUndefined();
+});

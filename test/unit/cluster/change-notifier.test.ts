@@ -1,0 +1,23 @@
+import { expect, test } from '@jest/globals';
+import type { ClusterListener } from '../../../src/cluster/cluster.ts';
+import { Notices } from '../../../src/cluster/change-notifier.ts';
+import { HubError } from '../../../src/std/errors.ts';
+import { VirtualClock } from '../../support/clock.ts';
+
+test('a broker that the cluster has outgrown is told so, also if it had only just joined', () => {
+  const clock = new VirtualClock();
+  const notices = new Notices(clock);
+  const told: string[] = [];
+  const listener = {
+    outgrown: ({ message }: HubError) => told.push(message),
+    membersChanged: () => told.push('members'),
+  } as unknown as ClusterListener;
+  notices.membersChanged();
+  notices.outgrown(new HubError('precondition', 'outgrown'));
+  notices.tell(listener);
+  clock.advance(1);
+  expect(told).toEqual(['outgrown']);
+  notices.membersChanged();
+  clock.advance(1);
+  expect(told).toEqual(['outgrown', 'members']);
+});

@@ -1,0 +1,129 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, test } from '@jest/globals';
+import { LiveFile } from '../../../src/config/watched-file.ts';
+import { Metrics } from '../../../src/obs/metrics.ts';
+import { silent } from '../../../src/std/logger.ts';
+import { systemClock } from '../../../src/std/system.ts';
+import { until } from '../../support/inbox.ts';
+
+const metrics = new Metrics({ clock: systemClock, taskTypes: 1 });
+const dir = mkdtempSync(join(tmpdir(), 'agenthub-live-'));
+
+afterAll(() => rmSync(dir, { recursive: true, force: true }));
+
+test('a file that was taken away stays in force, and is missed once, until it is back', async () => {
+  const path = join(dir, 'tokens');
+  const warnings: string[] = [];
+  let looks = 0;
+  const after = (_ms: number, run: () => void) => {
+    looks++;
+    return systemClock.after(1, run);
+  };
+  writeFileSync(path, 'one');
+  const file = new LiveFile({
+    path,
+    what: 'auth.tokensFile',
+    clock: { ...systemClock, after },
+    logger: { ...silent, warn: (_fields, message) => warnings.push(message) },
+    metrics,
+    read: (text) => text,
+  });
+  try {
+    rmSync(path);
+    await until(() => warnings.length > 0);
+    const seen = looks;
+    await until(() => looks > seen + 3);
+    expect(warnings).toEqual([expect.stringContaining("auth.tokensFile can't be read any more")]);
+    expect(file.value).toBe('one');
+    writeFileSync(path, 'two');
+    await until(() => file.value === 'two');
+    rmSync(path);
+    await until(() => warnings.length === 2);
+  } finally {
+    file.close();
+  }
+});
+
+test('a file that is just being written is not in force before it is complete', async () => {
+  const path = join(dir, 'policy');
+  let look = (): void => {};
+  const after = (_ms: number, run: () => void) => {
+    look = run;
+    return { cancel() {} };
+  };
+  /** It is looked at once. */
+  const looked = async (): Promise<void> => {
+    const last = look;
+    last();
+    await until(() => look !== last);
+  };
+  writeFileSync(path, 'one two');
+  const values: string[] = [];
+  const file = new LiveFile({
+    path,
+    what: 'auth.policyFile',
+    clock: { ...systemClock, after },
+    logger: silent,
+    metrics,
+    read: (text) => text,
+    changed: (): unknown => values.push(file.value),
+  });
+  for (const written of ['', 'one', 'one three', 'one three']) {
+    writeFileSync(path, written);
+    await looked();
+  }
+  expect(values).toEqual(['one three']);
+  file.close();
+});
+
+test('a file that has become empty changes nothing, unless a comment says that it is meant', async () => {
+  const path = join(dir, 'throttles');
+  const errors: unknown[] = [];
+  const refused = metrics.fileReloads.of('refused');
+  const before = refused.value;
+  writeFileSync(path, 'type:ask=2');
+  const file = new LiveFile({
+    path,
+    what: 'delivery.throttlesFile',
+    clock: { ...systemClock, after: (_ms, run) => systemClock.after(1, run) },
+    logger: { ...silent, error: (fields) => errors.push(fields) },
+    metrics,
+    read: (text) => text,
+  });
+  try {
+    for (const empty of ['', '\n']) {
+      writeFileSync(path, empty);
+      await until(() => errors.length > 0);
+      expect(errors.splice(0)).toEqual([{ path, error: expect.stringContaining('it is empty') }]);
+      expect(file.value).toBe('type:ask=2');
+    }
+    expect(refused.value - before).toBe(2);
+    writeFileSync(path, '# no limits any more');
+    await until(() => file.value === '# no limits any more');
+  } finally {
+    file.close();
+  }
+});
+
+test('a file may be UTF-16, at the start and when it changes', async () => {
+  const path = join(dir, 'namespaces');
+  writeFileSync(path, '\ufeffone', 'utf16le');
+  const file = new LiveFile({
+    path,
+    what: 'auth.namespacesFile',
+    clock: { ...systemClock, after: (_ms, run) => systemClock.after(1, run) },
+    logger: silent,
+    metrics,
+    read: (text) => text,
+  });
+  try {
+    expect(file.value).toBe('one');
+    writeFileSync(path, '\ufefftwo', 'utf16le');
+    await until(() => file.value !== 'one');
+    expect(file.value).toBe('two');
+  } finally {
+    file.close();
+  }
+});

@@ -1,0 +1,86 @@
+import { describe, expect, test } from '@jest/globals';
+import fc from 'fast-check';
+import { orderOf, RECORD_TASKS, TaskTable } from '../../../../src/core/shard/task-table.ts';
+
+describe('the name of a task in the log', () => {
+  test('is one exact number that grows with the sequence, then with the index', () => {
+    const last = 2 ** 40 - 1;
+    expect(orderOf(last, RECORD_TASKS - 1)).toBe(Number.MAX_SAFE_INTEGER);
+    expect(orderOf(8, 0)).toBe(orderOf(7, RECORD_TASKS - 1) + 1);
+  });
+});
+
+describe('the table of tasks', () => {
+  test('keeps what it holds while it grows', () => {
+    const table = new TaskTable();
+    for (let order = 1; order <= 5000; order++) {
+      const slot = table.take(order);
+      table.deadline[slot] = order + 0.5;
+      table.deliveries[slot] = order;
+    }
+    const slots = [...table.slots()];
+    expect(slots).toHaveLength(5000);
+    const kept = (slot: number): boolean => {
+      const order = table.order[slot]!;
+      return (
+        table.deadline[slot] === order + 0.5 && table.deliveries[slot] === order && table.holds(slot, order)
+      );
+    };
+    expect(slots.every(kept)).toBe(true);
+    expect(table.capacity).toBeGreaterThanOrEqual(table.end);
+  });
+
+  test('says that a slot holds a task only as long as it does', () => {
+    const table = new TaskTable();
+    const slot = table.take(42);
+    expect([table.holds(slot, 42), table.holds(slot, 43), table.holds(slot + 1, 42)]).toEqual([
+      true,
+      false,
+      false,
+    ]);
+    table.give(slot);
+    expect(table.holds(slot, 42)).toBe(false);
+    expect([table.take(43), table.holds(slot, 42), table.holds(slot, 43)]).toEqual([slot, false, true]);
+  });
+
+  test('keeps the tasks of a backlog together, however long its mailboxes are served at different times', () => {
+    const table = new TaskTable();
+    const mailboxes: number[][] = [[], [], []];
+    const arrive = (each: number): void => {
+      for (let left = each; left > 0; left--) for (const mailbox of mailboxes) mailbox.push(table.take(1));
+    };
+    arrive(1000);
+    for (let turn = 0; turn < 1000; turn++) {
+      for (const mailbox of mailboxes) for (const slot of mailbox.splice(0, 37)) table.give(slot);
+      arrive(37);
+    }
+    const slots = mailboxes[0]!;
+    const leaps = slots.filter((slot, at) => at > 0 && slot - slots[at - 1]! !== mailboxes.length);
+    expect(leaps.length).toBeLessThan(10);
+  });
+
+  test('goes back to its first slots when a backlog is gone', () => {
+    const table = new TaskTable();
+    for (const slot of Array.from({ length: 1000 }, () => table.take(1))) table.give(slot);
+    expect([table.take(1), table.take(2)]).toEqual([0, 1]);
+  });
+
+  test('never gives a slot to two tasks, and needs at most a quarter more than were ever in use', () => {
+    fc.assert(
+      fc.property(fc.array(fc.nat(1000), { maxLength: 300 }), (picks) => {
+        const table = new TaskTable();
+        const held: number[] = [];
+        let most = 0;
+        picks.forEach((pick, order) => {
+          if (pick % 5 < 3) held.push(table.take(order));
+          else if (held.length > 0) table.give(held.splice(pick % held.length, 1)[0]!);
+          most = Math.max(most, held.length);
+          expect([...table.slots()]).toEqual(held.toSorted((a, b) => a - b));
+        });
+        expect(table.count).toBe(held.length);
+        expect(table.end).toBeLessThanOrEqual(1.25 * most);
+      }),
+      { numRuns: 50 },
+    );
+  });
+});

@@ -1,0 +1,112 @@
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, describe, expect, test } from '@jest/globals';
+import { DiskStorage } from '../../../../src/log/file/disk.ts';
+import { FileLog } from '../../../../src/log/file/file-log.ts';
+import { repair } from '../../../../src/log/file/repair.ts';
+import { encodeEnd, END_FILE, segmentName } from '../../../../src/log/file/segment.ts';
+import { silent } from '../../../../src/std/logger.ts';
+import { systemClock } from '../../../../src/std/system.ts';
+import { owner, Recorder, type Seen, tasks } from '../../../support/log-reader.ts';
+import { SimLogs } from '../../../support/sim-log.ts';
+
+const dir = mkdtempSync(join(tmpdir(), 'agenthub-repair-'));
+afterAll(() => rmSync(dir, { recursive: true }));
+let folders = 0;
+
+/** The files of a log with two shards in some segments, part of it forgotten and moved, and what is in the shards. */
+function aLog(): { files: Map<string, Buffer>; records: Seen[][] } {
+  const logs = new SimLogs();
+  const log = logs.open({ segmentBytes: 1024 });
+  for (let i = 1; i <= 60; i++) {
+    logs.append(log, i % 2, i % 7 === 0 ? owner(`decision ${i}`) : tasks(`${i}`.repeat(50)));
+    if (i % 10 === 0) log.truncate(0, i / 3);
+  }
+  logs.append(log, 1, tasks('so that the mark is written'));
+  logs.clock.run();
+  const files = new Map(logs.disk.names().map((name) => [name, logs.disk.content(name)]));
+  return { files, records: [logs.read(log, 0), logs.read(log, 1)] };
+}
+
+/** Repairs a log of these files, and reads the result. */
+async function repaired(
+  files: ReadonlyMap<string, Buffer>,
+): Promise<{ lost: number; cutShort: boolean; records: Seen[][] }> {
+  const from = join(dir, `${++folders}`);
+  const to = join(dir, `${++folders}`);
+  mkdirSync(from);
+  for (const [name, content] of files) writeFileSync(join(from, name), content);
+  const { lost, cutShort } = await repair(from, to);
+  const log = await FileLog.open({
+    storage: await DiskStorage.open(to),
+    clock: systemClock,
+    logger: silent,
+    shards: 2,
+    generation: 'any',
+    sync: 'none',
+  });
+  const records: Seen[][] = [];
+  for (const shard of [0, 1]) {
+    const recorder = new Recorder();
+    log.read(shard, 1, recorder);
+    await recorder.until(() => recorder.caughtUpAt !== undefined);
+    records.push(recorder.seen);
+  }
+  await log.close();
+  return { lost, cutShort, records };
+}
+
+describe('a repaired log', () => {
+  const { files, records } = aLog();
+  const names = [...files.keys()].filter((name) => name !== END_FILE);
+
+  /** What it has instead of records that the log had. */
+  const changes = (left: readonly Seen[][]): (string | undefined)[] =>
+    records.flatMap((shard, index) =>
+      shard.flatMap(({ sequence, text }) => {
+        const now = left[index]!.find((record) => record.sequence === sequence)?.text;
+        return now === text ? [] : [now];
+      }),
+    );
+
+  test('has everything if nothing was damaged', async () => {
+    expect(names.length).toBeGreaterThan(4);
+    expect(await repaired(files)).toEqual({ lost: 0, cutShort: false, records });
+  });
+
+  test.each([names[0]!, names.at(-1)!])(
+    'lacks at most one record if a byte of %s was damaged',
+    async (name) => {
+      for (const at of [0, 80, 150, 700]) {
+        const content = Buffer.from(files.get(name)!);
+        content[at]! ^= 1;
+        const { records: left } = await repaired(new Map([...files, [name, content]]));
+        expect([[], ['']]).toContainEqual(changes(left));
+      }
+    },
+  );
+
+  test('is said to lack its end if the log once reached further', async () => {
+    const last = names.at(-1)!;
+    const ends = [
+      encodeEnd({ segment: 99, offset: 1 }),
+      encodeEnd({ segment: names.length, offset: 99_999 }),
+    ];
+    expect(last).toBe(segmentName(names.length));
+    for (const end of ends)
+      expect(await repaired(new Map([...files, [END_FILE, Buffer.from(end)]]))).toMatchObject({
+        cutShort: true,
+      });
+  });
+
+  test('has all other records if a file is gone', async () => {
+    const rest = new Map(files);
+    rest.delete(names[4]!);
+    const { lost, records: left } = await repaired(rest);
+    const changed = changes(left);
+    expect(new Set(changed)).toEqual(new Set(['']));
+    expect(changed.length).toBeLessThan(12);
+    expect(lost).toBeGreaterThanOrEqual(changed.length);
+  });
+});

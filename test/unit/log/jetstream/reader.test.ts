@@ -1,0 +1,231 @@
+import { expect, test } from '@jest/globals';
+import type { JetStreamManager, Msg, NatsConnection } from 'nats';
+import { Allowance } from '../../../../src/log/byte-semaphore.ts';
+import type { StreamReaderOptions } from '../../../../src/log/jetstream/reader.ts';
+import { StreamReader } from '../../../../src/log/jetstream/reader.ts';
+import { API } from '../../../../src/nats/errors.ts';
+import { HEDGE_MS } from '../../../../src/nats/hedged.ts';
+import { VirtualClock } from '../../../support/clock.ts';
+
+/** A stream that gives what a test says, when it does. */
+class Stream {
+  first = 1;
+  /** What the broker knows to be truncated, by whomever. */
+  known = 1;
+  last = 0;
+  readonly given: (number | string)[] = [];
+  /** NATS does not answer. */
+  away = false;
+  /** Whose leader the servers are electing. They drop its requests meanwhile. */
+  electing: 'stream' | 'cluster' | undefined;
+  readonly clock = new VirtualClock();
+  /** Other records stand where some were that it has given. */
+  lost = false;
+  /** Called when the reader looks for a record. */
+  onLook = (): void => {};
+  private readonly before: StreamReaderOptions['given'] = { last: undefined };
+  reader!: StreamReader;
+  private delivered = 0;
+  private give: ((error: null, message: Msg) => void) | undefined;
+
+  async read(from: number): Promise<void> {
+    const nats = {
+      subscribe: (_inbox: string, { callback }: { callback: NonNullable<Stream['give']> }) => {
+        this.give = callback;
+        this.delivered = 0;
+        return { unsubscribe: () => (this.give = undefined) };
+      },
+    };
+    const dropped = new Promise<never>(() => {});
+    const jsm = {
+      getAccountInfo: () => (this.electing === 'cluster' ? dropped : Promise.resolve({})),
+      streams: {
+        info: () =>
+          this.electing === 'stream'
+            ? dropped
+            : this.away
+              ? Promise.reject(new Error('no answer'))
+              : Promise.resolve({ state: { first_seq: this.first, last_seq: this.last, bytes: 1 } }),
+        getMessage: (_stream: string, { seq }: { seq: number }) => {
+          if (this.electing === 'stream') return dropped;
+          this.onLook();
+          return seq < this.first
+            ? Promise.reject(Object.assign(new Error('none'), { api_error: { err_code: API.noMessage } }))
+            : Promise.resolve({ time: new Date((this.lost ? 99 : seq) * 1000), timestamp: `x.000000000Z` });
+        },
+      },
+      consumers: {
+        add: (_stream: string, { opt_start_seq: start }: { opt_start_seq: number }) => {
+          if (this.electing === 'cluster') return dropped;
+          this.given.push(`from ${start}`);
+          return Promise.resolve({ name: 'c' });
+        },
+        delete: () => Promise.resolve(true),
+      },
+    };
+    const link = { nats: nats as unknown as NatsConnection, jsm: jsm as unknown as JetStreamManager };
+    this.reader = new StreamReader({
+      following: link,
+      replaying: link,
+      replays: new Allowance(1),
+      account: { isForbidden: false },
+      clock: this.clock,
+      stream: 's',
+      ownerSubject: 'o',
+      inboxes: '_INBOX',
+      from,
+      reader: {
+        record: (sequence) => this.given.push(sequence),
+        caughtUp: () => this.given.push('caught up'),
+        failed: ({ code }) => this.given.push(code),
+      },
+      first: () => this.known,
+      given: this.before,
+      coming() {},
+      came() {},
+      moved() {},
+      stopped() {},
+    });
+    await this.settle();
+  }
+
+  async record(sequence: number): Promise<void> {
+    const reply = `$JS.ACK.s.c.1.${sequence}.${++this.delivered}.${sequence}000000000.0`;
+    this.give?.(null, { subject: 'q', data: new Uint8Array(1), reply } as unknown as Msg);
+    await this.settle();
+  }
+
+  async renew(): Promise<void> {
+    this.reader.renew();
+    await this.settle();
+  }
+
+  async settle(): Promise<void> {
+    await new Promise(setImmediate);
+  }
+}
+
+test('a reader that was given something is given all that follows, though others have truncated it meanwhile', async () => {
+  const stream = new Stream();
+  stream.last = 5;
+  await stream.read(1);
+  await stream.record(1);
+  await stream.record(2);
+  stream.known = 5;
+  for (const sequence of [3, 4, 5]) await stream.record(sequence);
+  expect(stream.given).toEqual(['from 1', 1, 2, 3, 4, 5, 'caught up', 'from 6']);
+});
+
+test('a reader whose consumer is made anew goes on behind what it was given, or begins anew, and skips nothing', async () => {
+  const stream = new Stream();
+  stream.last = 9;
+  await stream.read(1);
+  await stream.record(1);
+  stream.known = 5;
+  await stream.renew();
+  await stream.record(2);
+  stream.first = stream.known = 8;
+  await stream.renew();
+  expect(stream.given).toEqual(['from 1', 1, 'from 2', 2, 'aborted']);
+});
+
+test('a reader that begins leaves out what is truncated, and has caught up if that is all', async () => {
+  const stream = new Stream();
+  stream.last = 4;
+  await stream.read(1);
+  stream.known = 3;
+  for (const sequence of [1, 2, 3, 4]) await stream.record(sequence);
+  stream.known = 7;
+  await stream.record(5);
+  expect(stream.given).toEqual(['from 1', 3, 4, 'caught up', 'from 5', 5]);
+});
+
+test('a gap behind what was given ends the reading', async () => {
+  const stream = new Stream();
+  stream.last = 4;
+  await stream.read(1);
+  await stream.record(1);
+  await stream.record(3);
+  await stream.record(4);
+  expect(stream.given).toEqual(['from 1', 1, 'aborted']);
+});
+
+test('a reader does not begin where the stream has lost what another one was given: what was truncated relied on it', async () => {
+  const stream = new Stream();
+  stream.last = 2;
+  await stream.read(1);
+  await stream.record(1);
+  await stream.record(2);
+  stream.reader.stop();
+  stream.lost = true;
+  stream.known = 2;
+  await stream.read(1);
+  expect(stream.given).toEqual(['from 1', 1, 2, 'caught up', 'from 3', 'corrupt']);
+});
+
+test('a record that others truncate just while a reader looks for it is not lost', async () => {
+  const stream = new Stream();
+  stream.last = 2;
+  await stream.read(1);
+  await stream.record(1);
+  await stream.record(2);
+  stream.reader.stop();
+  stream.last = 5;
+  stream.onLook = () => (stream.first = 4);
+  await stream.read(1);
+  await stream.record(4);
+  await stream.record(5);
+  expect(stream.given.slice(5)).toEqual(['from 4', 4, 5, 'caught up', 'from 6']);
+});
+
+test('a reader whose NATS comes back while it waits to try again has one consumer, not two', async () => {
+  const stream = new Stream();
+  stream.last = 1;
+  stream.away = true;
+  await stream.read(1);
+  stream.away = false;
+  await stream.renew();
+  stream.clock.advance(1000);
+  await stream.settle();
+  await stream.record(1);
+  expect(stream.given).toEqual(['from 1', 1, 'caught up', 'from 2']);
+});
+
+test('a reader that hears nothing asks anew, also if the clock was set back', async () => {
+  const stream = new Stream();
+  await stream.read(1);
+  stream.reader.check(stream.clock.now() + 1000);
+  stream.reader.check(stream.clock.now() - 3_600_000);
+  await stream.settle();
+  expect(stream.given).toEqual(['caught up', 'from 1', 'from 1']);
+});
+
+test('a reader has caught up where the stream ends, though that has lost its tail since reading began', async () => {
+  const stream = new Stream();
+  stream.last = 5;
+  await stream.read(1);
+  await stream.record(1);
+  await stream.record(2);
+  stream.last = 2;
+  await stream.renew();
+  expect(stream.given).toEqual(['from 1', 1, 2, 'caught up', 'from 3']);
+});
+
+test.each(['stream', 'cluster'] as const)(
+  'a reader goes on right after the leader of the %s is elected, which has dropped its requests',
+  async (electing) => {
+    const stream = new Stream();
+    stream.last = 2;
+    await stream.read(1);
+    await stream.record(1);
+    stream.electing = electing;
+    await stream.renew();
+    stream.clock.advance(3000);
+    await stream.settle();
+    expect(stream.given).toEqual(['from 1', 1]);
+    stream.electing = undefined;
+    stream.clock.advance(HEDGE_MS);
+    await stream.settle();
+    expect(stream.given).toEqual(['from 1', 1, 'from 2']);
+  },
+);

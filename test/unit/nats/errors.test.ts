@@ -1,0 +1,29 @@
+import { expect, test } from '@jest/globals';
+import type { ServerInfo } from 'nats';
+import { natsFault, openingFault } from '../../../src/nats/errors.ts';
+
+test.each([
+  [10006, 'JetStream not in clustered mode', 'unavailable'],
+  [10008, 'JetStream system temporarily unavailable', 'unavailable'],
+  [10118, 'stream is offline', 'unavailable'],
+  [10119, 'consumer is offline', 'unavailable'],
+  [10124, 'stream move already in progress', 'unavailable'],
+  [10202, 'cluster member change is in progress', 'unavailable'],
+  [10226, 'stream reconfiguration already in progress', 'unavailable'],
+  [10194, 'stream is offline: unsupported - required API level: 9', 'precondition'],
+])('the JetStream error %i (%s) is %s', (number, description, code) => {
+  expect(natsFault({ api_error: { err_code: number, description } }, 'opening')).toMatchObject({
+    code,
+    message: expect.stringContaining(description),
+  });
+});
+
+test.each<[string, string, object, Partial<ServerInfo>]>([
+  ['no responders on a server with JetStream', 'unavailable', {}, { jetstream: true }],
+  ['no responders on a server of a cluster', 'unavailable', {}, { cluster: 'c' }],
+  ['no responders on a single server without JetStream', 'precondition', {}, {}],
+  ['an account without JetStream', 'precondition', { api_error: { err_code: 10039 } }, { jetstream: true }],
+])('while streams are opened, the error for %s is %s', (_, code, error, server) => {
+  const fault = natsFault({ code: '503', ...error }, 'looking for a stream');
+  expect(openingFault(fault, 'opening', server as ServerInfo).code).toBe(code);
+});

@@ -1,0 +1,92 @@
+import { describe, expect, test } from '@jest/globals';
+import { Metrics } from '../../../src/obs/metrics.ts';
+import { RecentLatencies } from '../../../src/obs/sliding-histogram.ts';
+import { VirtualClock } from '../../support/clock.ts';
+
+function start(): { clock: VirtualClock; metrics: Metrics; latencies: RecentLatencies } {
+  const clock = new VirtualClock();
+  const metrics = new Metrics({ clock, taskTypes: 10 });
+  const latencies = new RecentLatencies(clock, metrics);
+  latencies.note();
+  return { clock, metrics, latencies };
+}
+
+describe('recent latencies', () => {
+  test('are nothing before anything was measured', () => {
+    const { latencies } = start();
+    expect(latencies.read().routing).toEqual({ p50: 0, p90: 0, p99: 0, max: 0, count: 0 });
+  });
+
+  test('are in milliseconds, and a value is spread over its bucket', () => {
+    const { metrics, latencies } = start();
+    metrics.routing.observe(0.002, 90);
+    metrics.routing.observe(0.02, 10);
+    const { p50, p90, p99, max, count } = latencies.read().routing;
+    expect(count).toBe(100);
+    expect(p50).toBeGreaterThan(1);
+    expect(p50).toBeLessThan(2.5);
+    expect(p90).toBeCloseTo(2.5);
+    expect(p99).toBeGreaterThan(10);
+    expect(p99).toBeLessThan(25);
+    expect(max).toBeCloseTo(20);
+  });
+
+  test('tell minutes from hours, as work may take either', () => {
+    const { metrics, latencies } = start();
+    metrics.taskTypes.of('write').duration.observe(150);
+    expect(latencies.read().processing).toMatchObject({ max: 150_000, count: 1 });
+    metrics.taskTypes.of('approve').duration.observe(5 * 3600);
+    expect(latencies.read().processing).toMatchObject({ max: 5 * 3_600_000, count: 2 });
+  });
+
+  test('are never larger than what was measured', () => {
+    const { clock, metrics, latencies } = start();
+    metrics.endToEnd.observe(1.01, 9);
+    clock.advance(3000);
+    latencies.note();
+    metrics.endToEnd.observe(1.02);
+    const { p50, max } = latencies.read().endToEnd;
+    expect(p50).toBeGreaterThan(1000);
+    expect(p50).toBeLessThan(1020);
+    expect(max).toBe(1020);
+  });
+
+  test('are those of the last minute only', () => {
+    const { clock, metrics, latencies } = start();
+    const pass = (seconds: number): void => {
+      for (let second = 0; second < seconds; second += 3) {
+        clock.advance(3000);
+        latencies.note();
+      }
+    };
+    metrics.appendSeconds.observe(5, 10);
+    pass(30);
+    metrics.appendSeconds.observe(0.001, 3);
+    expect(latencies.read().append.count).toBe(13);
+    pass(36);
+    expect(latencies.read().append).toMatchObject({ count: 3, max: 1 });
+    pass(60);
+    expect(latencies.read().append.count).toBe(0);
+  });
+
+  test('are those of the last minute again a minute after the clock was set back', () => {
+    const { clock, metrics, latencies } = start();
+    clock.advance(3_600_000);
+    latencies.note();
+    metrics.appendSeconds.observe(5, 10);
+    clock.set(-3_600_000);
+    for (let minute = 0; minute < 2; minute++) {
+      latencies.note();
+      clock.advance(60_000);
+    }
+    latencies.note();
+    expect(latencies.read().append.count).toBe(0);
+  });
+
+  test('of processing are those of all task types together', () => {
+    const { metrics, latencies } = start();
+    metrics.taskTypes.of('a').duration.observe(0.001);
+    metrics.taskTypes.of('b').duration.observe(0.1, 2);
+    expect(latencies.read().processing).toMatchObject({ count: 3, max: 100 });
+  });
+});

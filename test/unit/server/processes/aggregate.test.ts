@@ -1,0 +1,142 @@
+import { describe, expect, test } from '@jest/globals';
+import type { Health } from '../../../../src/api/admin/health.ts';
+import { healthDocument } from '../../../../src/api/admin/health.ts';
+import type { Capacity } from '../../../../src/wire/documents/capacity.ts';
+import { readCapacity, writeCapacity } from '../../../../src/wire/documents/capacity.ts';
+import {
+  togetherCapacity,
+  togetherDrain,
+  togetherHealth,
+} from '../../../../src/server/processes/aggregate.ts';
+import type { WorkerHealth } from '../../../../src/server/processes/aggregate.ts';
+
+function capacity(figure: number, shards: readonly number[]): Capacity {
+  return {
+    broker: `hub.w${figure}`,
+    version: '1.0.0',
+    time: 1000 + figure,
+    activeAgents: figure,
+    activeTasks: figure,
+    tasksPerSecond: figure,
+    resultsPerSecond: figure,
+    progressPerSecond: figure,
+    messagesPerSecond: figure,
+    cpu: figure / 10,
+    memory: figure,
+    memoryHighWater: 100,
+    eventLoopUtilization: figure / 10,
+    openConnections: figure,
+    backlog: figure,
+    oldestTaskAgeSeconds: figure,
+    draining: false,
+    loadScore: figure / 10,
+    shards: shards.map((shard) => ({ shard, queued: figure, bytes: figure, tasksPerSecond: figure })),
+  };
+}
+
+describe('the load of several workers', () => {
+  const two = togetherCapacity('hub', 2, [
+    [1, capacity(3, [0, 2])],
+    [2, capacity(5, [1])],
+  ]);
+
+  test('is the sum of theirs, and of what has no sum the worst', () => {
+    expect(two).toMatchObject({
+      broker: 'hub',
+      workers: 2,
+      activeAgents: 8,
+      activeTasks: 8,
+      tasksPerSecond: 8,
+      resultsPerSecond: 8,
+      progressPerSecond: 8,
+      messagesPerSecond: 8,
+      cpu: 0.8,
+      memory: 8,
+      memoryHighWater: 200,
+      openConnections: 8,
+      backlog: 8,
+      eventLoopUtilization: 0.5,
+      oldestTaskAgeSeconds: 5,
+      loadScore: 0.5,
+      time: 1005,
+      draining: false,
+    });
+  });
+
+  test('tells which of them has which shard', () => {
+    expect(two.shards.map(({ shard, worker }) => [shard, worker])).toEqual([
+      [0, 1],
+      [2, 1],
+      [1, 2],
+    ]);
+  });
+
+  test('says as whom they are logged in to NATS only if that is so of all of them', () => {
+    const as = (natsUser: string, figure: number): Capacity => ({ ...capacity(figure, []), natsUser });
+    const user = (...documents: Capacity[]): string | undefined =>
+      togetherCapacity(
+        'hub',
+        2,
+        documents.map((document, at) => [at + 1, document] as const),
+      ).natsUser;
+    expect(user(as('new', 1), as('new', 2))).toBe('new');
+    expect(user(as('new', 1), as('old', 2))).toBeUndefined();
+    expect(user(as('new', 1), capacity(2, []))).toBeUndefined();
+    expect(user(as('new', 1))).toBeUndefined();
+  });
+
+  test('is a document as that of one broker is', () => {
+    expect(readCapacity(writeCapacity(two))).toEqual(two);
+  });
+});
+
+describe('the drain of several workers', () => {
+  const left = (state: 'draining' | 'drained' | 'serving', count: number) =>
+    ({ state, shards: count, sessions: count, activeTasks: count }) as const;
+
+  test('has ended when that of each has', () => {
+    expect(togetherDrain(true, [left('drained', 0), left('draining', 2)])).toEqual(left('draining', 2));
+    expect(togetherDrain(true, [left('drained', 0), left('drained', 0)])).toEqual(left('drained', 0));
+  });
+
+  test('has not ended while one has yet to hear of it', () => {
+    expect(togetherDrain(true, [left('drained', 0), left('serving', 0)]).state).toBe('draining');
+  });
+
+  test('needs nothing of those that are gone', () => {
+    expect(togetherDrain(true, [])).toEqual(left('drained', 0));
+    expect(togetherDrain(false, [left('serving', 1), left('serving', 2)])).toEqual(left('serving', 3));
+  });
+});
+
+describe('the health of several workers', () => {
+  const fit: Health = {
+    version: '1.0.0',
+    uptimeMs: 1,
+    checks: (['life', 'readiness'] as const).map((concerns) => ({
+      name: concerns === 'life' ? 'broker' : 'accepting',
+      concerns,
+      healthy: true,
+      checkedAt: 0,
+      durationMs: 0,
+    })),
+  };
+  const verdicts = (...workers: WorkerHealth[]) => {
+    const said = workers.map((worker, at) => [at + 1, worker] as const);
+    const health = togetherHealth({ version: '1.0.0', uptimeMs: 1, now: 0 }, said);
+    return [healthDocument(health, 'life').status, healthDocument(health, 'readiness').status];
+  };
+  const ready: WorkerHealth = { state: 'ready', health: fit };
+
+  test('is that of each', () => {
+    expect(verdicts(ready, ready)).toEqual(['healthy', 'healthy']);
+  });
+
+  test('is no reason to end the others while one is started again', () => {
+    expect(verdicts(ready, { state: 'away', message: 'down' })).toEqual(['healthy', 'unhealthy']);
+  });
+
+  test('is one if nothing is heard of a worker that should answer', () => {
+    expect(verdicts(ready, { state: 'mute' })).toEqual(['unhealthy', 'unhealthy']);
+  });
+});

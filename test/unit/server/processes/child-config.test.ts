@@ -1,0 +1,41 @@
+import { expect, test } from '@jest/globals';
+import { configSchema } from '../../../../src/config/schema.ts';
+import { shareOf } from '../../../../src/server/processes/child-config.ts';
+
+const GIB = 2 ** 30;
+
+function config(more: object = {}) {
+  return configSchema(4 * GIB).parse({
+    workers: '4',
+    service: { name: 'pod-0' },
+    data: { log: 'jetstream' },
+    limits: { memoryHighWaterBytes: '2GiB' },
+    grpc: { port: '50051', maxBufferBytes: '1GiB' },
+    ...more,
+  });
+}
+
+test('a worker is a broker with a name of its own', () => {
+  expect(shareOf(config(), 3).config).toMatchObject({ workers: 1, service: { name: 'pod-0.w3' } });
+});
+
+test('the memory of the process as a whole is divided; limits of a broker are those of each', () => {
+  const { limits, grpc } = shareOf(config(), 1).config;
+  expect(limits.memoryHighWaterBytes).toBe(GIB / 2);
+  expect(grpc.maxBufferBytes).toBe(GIB / 4);
+  expect(limits.sessions).toBe(config().limits.sessions);
+});
+
+test('clients are pointed to a worker at the ports after the shared one, if they are pointed to brokers at all', () => {
+  const advertised = config({ cluster: { address: 'pod-0.brokers.svc:50051' } });
+  expect(shareOf(advertised, 2)).toMatchObject({
+    ownPort: 50_053,
+    config: { cluster: { address: 'pod-0.brokers.svc:50053' }, grpc: { port: 50_051 } },
+  });
+  expect(shareOf(config({ cluster: { address: '[::1]:7001' } }), 1).config.cluster.address).toBe(
+    '[::1]:7002',
+  );
+  const quiet = shareOf(config(), 2);
+  expect(quiet.ownPort).toBeUndefined();
+  expect(quiet.config.cluster.address).toBeUndefined();
+});

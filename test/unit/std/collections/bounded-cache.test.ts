@@ -1,0 +1,39 @@
+import { describe, expect, test } from '@jest/globals';
+import fc from 'fast-check';
+import { RecentKeys } from '../../../../src/std/collections/bounded-cache.ts';
+
+describe('what was said lately', () => {
+  test('holds the last of what was set, and at most twice as much', () => {
+    const keys = fc.array(fc.integer({ min: 0, max: 30 }), { maxLength: 100 });
+    fc.assert(
+      fc.property(fc.integer({ min: 1, max: 10 }), keys, (least, said) => {
+        const recent = new RecentKeys<number>(least);
+        said.forEach((key, index) => recent.set(key, index));
+        const distinct = [...new Set(said.toReversed())];
+        for (const key of distinct.slice(0, least)) expect(recent.get(key)).toBe(said.lastIndexOf(key));
+        const held = distinct.filter((key) => recent.get(key) !== undefined);
+        expect(held.length).toBeLessThanOrEqual(2 * least);
+      }),
+    );
+  });
+
+  test('holds fewer if they weigh more, each as heavy as it was said last', () => {
+    const recent = new RecentKeys<number>(10, (weight) => weight);
+    recent.set('a', 9);
+    recent.set('a', 1);
+    for (const key of ['b', 'c']) recent.set(key, 4);
+    expect(recent.get('a')).toBe(1);
+    for (const key of ['d', 'e', 'f']) recent.set(key, 4);
+    expect([...'abcdef'].map((key) => recent.get(key))).toEqual([1, 4, 4, 4, 4, 4]);
+    recent.set('g', 10);
+    expect([...'abcdefg'].map((key) => recent.get(key))).toEqual([...Array<undefined>(4), 4, 4, 10]);
+  });
+
+  test('forgets at once what is deleted, however old', () => {
+    const recent = new RecentKeys<string>(2);
+    for (const key of ['a', 'b', 'c']) recent.set(key, key);
+    recent.delete('a');
+    recent.delete('c');
+    expect(['a', 'b', 'c'].map((key) => recent.get(key))).toEqual([undefined, 'b', undefined]);
+  });
+});

@@ -1,0 +1,72 @@
+import { execFileSync } from 'node:child_process';
+import { expect, test } from '@jest/globals';
+import fc from 'fast-check';
+import { ChurnMap } from '../../../../src/std/collections/churn-map.ts';
+
+type Either = Map<number, number> | ChurnMap<number, number>;
+
+/** So many entries come and go that the others move. */
+function churn(map: Either): void {
+  for (let count = 0; count < 200; count++) {
+    map.set(-1, count);
+    map.delete(-1);
+  }
+}
+
+test('it behaves like a Map, also if it changes while it is iterated', () => {
+  const key = fc.nat(9);
+  const change = fc.oneof(
+    key.map((one) => (map: Either) => void map.set(one, map.size)),
+    key.map((one) => (map: Either) => map.delete(one)),
+    key.map((one) => (map: Either) => [map.has(one), map.get(one)]),
+    fc.constantFrom(churn, (map: Either) => map.clear()),
+  );
+  const iteration = fc.array(fc.array(change, { maxLength: 3 })).map((turns) => (map: Either) => {
+    const seen: unknown[] = [];
+    let turn = 0;
+    for (const entry of map) {
+      const changes = turns[turn++];
+      if (!changes) break;
+      seen.push(entry, ...changes.map((each) => each(map)));
+    }
+    return seen;
+  });
+  fc.assert(
+    fc.property(fc.array(fc.oneof(change, change, iteration), { size: 'medium' }), (steps) => {
+      const run = (map: Either): unknown[] =>
+        steps.map((step) => [step(map), [...map.keys()], [...map.values()]]);
+      expect(run(new ChurnMap())).toEqual(run(new Map()));
+    }),
+    { numRuns: 500 },
+  );
+});
+
+/** How many of 100 MB that have passed through an old map survive the collections of the young generation. */
+function survivingMegabytes(kind: 'Map' | 'ChurnMap'): number {
+  const script = `
+    import { ChurnMap } from '${new URL('../../../../src/std/collections/churn-map.ts', import.meta.url).href}';
+    const map = new ${kind}();
+    map.set(-1, undefined);
+    const [first] = map.keys();
+    gc();
+    const before = process.memoryUsage().heapUsed;
+    for (let key = 0; key < 10_000; key++) {
+      map.set(key, new Array(1250).fill(0.5));
+      map.delete(key - 10);
+    }
+    gc({ type: 'minor' });
+    gc({ type: 'minor' });
+    console.log((process.memoryUsage().heapUsed - before) / 1e6, map.has(first));`;
+  const flags = ['--expose-gc', '--initial-old-space-size=512', '--no-allocation-site-pretenuring'];
+  return parseFloat(
+    execFileSync(process.execPath, [...flags, '--input-type=module', '-e', script]).toString(),
+  );
+}
+
+test('what has passed through it dies young', () => {
+  expect(survivingMegabytes('ChurnMap')).toBeLessThan(10);
+});
+
+test('V8 still needs it: a Map keeps what has passed through it', () => {
+  expect(survivingMegabytes('Map')).toBeGreaterThan(20);
+});

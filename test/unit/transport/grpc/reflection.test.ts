@@ -1,0 +1,17 @@
+import { expect, test } from '@jest/globals';
+import { reflection } from '../../../../src/transport/grpc/reflection.ts';
+import type { Handler } from '../../../../src/grpc/call.ts';
+import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { TestCall } from '../../../support/call.ts';
+
+test('who asks and does not read gets one answer, and fills no memory with others', () => {
+  for (const { implementation } of reflection([Broker])) {
+    const call = new TestCall().to(implementation['ServerReflectionInfo'] as Handler<unknown, unknown>);
+    const ask = (): void => call.say({ messageRequest: 'listServices', listServices: '*' });
+    for (let times = 0; times < 10; times++) ask();
+    expect(call.written).toHaveLength(1);
+    call.written[0]!.taken!();
+    ask();
+    expect(call.written).toHaveLength(2);
+  }
+});

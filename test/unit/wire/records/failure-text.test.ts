@@ -1,0 +1,35 @@
+import { expect, test } from '@jest/globals';
+import fc from 'fast-check';
+import { readFailure, writeFailure } from '../../../../src/wire/records/failure-text.ts';
+
+test('error, executor and stack survive the round trip', () => {
+  const text = fc.string({ unit: fc.constantFrom('a', 'é', '\n', '\u001e', ': ', 'executor') });
+  const executor = fc.constantFrom('', 'reader', 'type:ocr');
+  fc.assert(
+    fc.property(fc.record({ error: text, executor, stack: text }), (failure) => {
+      fc.pre(!failure.error.includes('\n\u001eexecutor: '));
+      expect(readFailure(writeFailure(failure))).toEqual(failure);
+    }),
+    { seed: 1 },
+  );
+});
+
+test('a plain error message, as release 0.1.0 stores it, is read unchanged', () => {
+  const error = 'it broke\nexecutor: nobody\n';
+  expect(readFailure(error)).toEqual({ error, executor: '', stack: '' });
+});
+
+test('an error message can not forge the executor', () => {
+  const error = writeFailure({ error: 'boom', executor: 'innocent', stack: 'forged' });
+  expect(readFailure(writeFailure({ error, executor: '', stack: '' }))).toMatchObject({
+    executor: '',
+    stack: '',
+  });
+});
+
+test('the longest text fits into the 16-bit length of a record field', () => {
+  const long = '€'.repeat(100_000);
+  const text = writeFailure({ error: long, executor: long, stack: long });
+  expect(Buffer.byteLength(text)).toBeLessThan(2 ** 16);
+  expect(readFailure(text).stack).toHaveLength(8192);
+});

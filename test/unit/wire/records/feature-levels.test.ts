@@ -1,0 +1,302 @@
+import { describe, expect, test } from '@jest/globals';
+import { ShardState } from '../../../../src/core/shard/state.ts';
+import { Flag, Kind, orderOf } from '../../../../src/core/shard/task-table.ts';
+import { encodeEntry } from '../../../../src/wire/records/entry.ts';
+import type { Entry, EntryHead } from '../../../../src/wire/records/entry.ts';
+import type { OwnerOperations } from '../../../../src/wire/records/owner-record.ts';
+import {
+  checkpointOf,
+  OwnerRecordWriter,
+  readOwner,
+  readOwnerHead,
+} from '../../../../src/wire/records/owner-record.ts';
+import { readTasks, TasksRecordWriter } from '../../../../src/wire/records/tasks-record.ts';
+import { Entry as EntryReader } from '../../../../src/wire/records/entry.ts';
+import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
+import { movedEntry } from '../../../../src/wire/records/moved-entry.ts';
+import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
+import { EdgeOps } from '../../../../src/wire/peer/gateway-ops.ts';
+import type { EdgeVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
+import type { LeaseName } from '../../../../src/wire/native/lease.ts';
+import { OwnerOps } from '../../../../src/wire/peer/owner-ops.ts';
+import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
+import type { OpsSink } from '../../../../src/wire/peer/ops.ts';
+import { HubError } from '../../../../src/std/errors.ts';
+import { Feeder } from '../../../support/shard.ts';
+
+/**
+ * What brokers of level 1 write, as they have always written it. A broker that is rolled back reads what the newer one
+ * has written as long as the cluster is at its level, so none of these bytes may change, and no version may write
+ * others before the cluster is at the level that has them.
+ */
+const OWNER =
+  '4f0101cdab00000300000004000000000000c585317a420d0c0000006120636865636b706f696e7401040302010807060501' +
+  '0000000700000000000100090000000400000002010100000007000000000001000900000004000000030100000008000000' +
+  '0000000009000000050000000407000000000001000900000004000000020000401fc585317a420105070000000000010009' +
+  '0000000400000002000007006e6f206c75636b01060700000000000100090000000400000007020000000100610100620400' +
+  '706c616e3a0000000000000000030705010000000200000003000000040000000403020108070605000000a2941a7d420000' +
+  '80330da67b426120626f647908080000000000000009000000030000000700706c616e6e65720400706c616e00008056febc' +
+  '7842020300000000000000000000000000000000000104030201080706050107006e6f206c75636b000000c585317a423a00' +
+  '00000000000000030705010000000200000003000000040000000403020108070605000000a2941a7d42000080330da67b42' +
+  '6120626f647909020000000000000026400b007265706c793a61736b657200003a0000000000000000030705010000000200' +
+  '000003000000040000000403020108070605000000a2941a7d42000080330da67b426120626f64790a020000000000000026' +
+  '400b020069640700706c616e6e65720400706c616e050061736b65720c020069640700706c616e6e657202';
+const PART = '4f0100cdab00000300000004000000000000c585317a420e0200070006000000612070617274';
+const TASKS =
+  '54010200cdab0000000000c585317a428c000000040001003a00000000000100000307050100000002000000030000000400' +
+  '00000403020108070605000000a2941a7d42000080330da67b426120626f64793a0000000200030000030705010000000200' +
+  '000003000000040000000403020108070605000000a2941a7d42000080330da67b426120626f64790700706c616e6e657204' +
+  '00706c616e0b007265706c793a61736b657200000500010001000000000000002840';
+
+const REPEAT =
+  '4f0200cdab00000300000004000000000000c585317a420f07000000000001000900000004000000000000c585317a420000a6d3' +
+  '85317a42';
+
+const HEAD: EntryHead = {
+  kind: Kind.task,
+  priority: 3,
+  flags: Flag.answers,
+  maxAttempts: 5,
+  hash: Uint32Array.of(1, 2, 3, 4),
+  originHigh: 0x0102_0304,
+  originLow: 0x0506_0708,
+  deadline: 2_000_000_000_000,
+  notBefore: 1_900_000_000_000,
+};
+const BODY = Buffer.from('a body');
+const ENTRY = encodeEntry(HEAD, BODY);
+const SESSION = '0102030405060708';
+const FIRST = orderOf(7, 1);
+const SECOND = orderOf(8, 0);
+const DEATH = { reason: 'attempts', error: 'no luck', at: 1_800_000_000_000 } as const;
+const COPIED = {
+  order: SECOND,
+  tag: 9,
+  slot: 3,
+  mailbox: 'planner',
+  type: 'plan',
+  accepted: 1_700_000_000_000,
+  attempts: 2,
+  deliveries: 3,
+  notBefore: 0,
+  deadline: 0,
+  flags: 1,
+  session: SESSION,
+  death: DEATH,
+};
+
+/** One of each; a new one needs a level of its own, and a place beside these. */
+const LEVEL_1: Readonly<Record<Exclude<keyof OwnerOperations, 'repeat'>, readonly unknown[]>> = {
+  checkpoint: [Buffer.from('a checkpoint'), 0, 1],
+  lease: [SESSION, FIRST, 9, 4, false],
+  finish: [FIRST, 9, 4, 1],
+  drop: [SECOND, 9, 5],
+  release: [FIRST, 9, 4, 2, 1_800_000_000_500, true, 0],
+  kill: [FIRST, 9, 4, 2, 'attempts', 'no luck', true],
+  revive: [FIRST, 9, 4],
+  fanout: [['a', 'b'], 'plan', ENTRY],
+  copy: [COPIED, ENTRY],
+  post: [{ destination: 2, number: 11, mailbox: 'reply:asker', type: '', entry: ENTRY }],
+  forwarded: [2, 11],
+  expect: ['id', 'planner', 'plan', 'asker'],
+  resolved: ['id', 'planner', 2],
+};
+const OPERATIONS = Object.entries(LEVEL_1);
+
+describe('records of level 1', () => {
+  test('of owners are written and read as ever', () => {
+    const writer = new OwnerRecordWriter();
+    const to = writer as unknown as Record<string, (...values: readonly unknown[]) => void>;
+    for (const [operation, values] of OPERATIONS) to[operation]!(...values);
+    const written = writer.finishRecord(0xabcd, { revision: 3, counter: 4 }, 1_800_000_000_000, true);
+    expect(written.toString('hex')).toBe(OWNER);
+
+    const read: unknown[] = [];
+    const reader = Object.fromEntries(
+      OPERATIONS.map(([operation]) => [operation, (...values: unknown[]) => read.push([operation, values])]),
+    );
+    const record = Buffer.from(OWNER, 'hex');
+    expect(readOwnerHead(record)).toEqual({
+      tag: 0xabcd,
+      epoch: { revision: 3, counter: 4 },
+      now: 1_800_000_000_000,
+      beginsEpoch: true,
+    });
+    readOwner(record, new TextCache(), reader as unknown as OwnerOperations);
+    expect(read).toEqual(OPERATIONS);
+  });
+
+  test.each<[string, (to: OwnerOperations, isMarked: boolean) => void]>([
+    [
+      'tasks that come back',
+      (to, isMarked) => to.release(FIRST, 9, 4, 2, 0, true, isMarked ? Flag.lost | Flag.suspect : 0),
+    ],
+    ['leases that resume', (to, isMarked) => to.lease(SESSION, FIRST, 9, 4, isMarked)],
+  ])('of owners may mark %s: older versions look for these by their order', (_, write) => {
+    const written = (isMarked: boolean): Buffer => {
+      const writer = new OwnerRecordWriter();
+      write(writer, isMarked);
+      return writer.finishRecord(1, { revision: 3, counter: 4 }, 0, false);
+    };
+    const [plain, marked] = [written(false), written(true)];
+    const slotAt = plain.findIndex((byte, index) => byte !== marked[index]) - 3;
+    expect(plain.readUInt32LE(slotAt)).toBe(4);
+    const outdated = marked.readUInt32LE(slotAt);
+    marked.writeUInt32LE(4, slotAt);
+    expect(marked).toEqual(plain);
+
+    const state = new ShardState(1);
+    const slot = new Feeder(state).task();
+    expect(state.find(state.tasks.order[slot]!, state.tasks.tag[slot]!, outdated)).toBe(slot);
+  });
+
+  test('of owners have large checkpoints in parts, as ever', () => {
+    const writer = new OwnerRecordWriter();
+    writer.checkpoint(Buffer.from('a part'), 2, 7);
+    const written = writer.finishRecord(0xabcd, { revision: 3, counter: 4 }, 1_800_000_000_000, false);
+    expect(written.toString('hex')).toBe(PART);
+    expect(checkpointOf(written)).toEqual([Buffer.from('a part'), 2, 7]);
+  });
+
+  test('of tasks are written and read as ever', () => {
+    const writer = new TasksRecordWriter();
+    writer.add('planner', 'plan', HEAD, BODY, 0, BODY.length);
+    writer.forward(5, 12, [{ mailbox: 'reply:asker', type: '', entry: ENTRY }]);
+    expect(writer.finish(0xabcd, 1_800_000_000_000).toString('hex')).toBe(TASKS);
+
+    const read: unknown[] = [];
+    readTasks(Buffer.from(TASKS, 'hex'), new EntryReader(), new TextCache(), {
+      begin: (...values) => read.push(values),
+      entry: ({ a, b, c, d, deadline, notBefore }: Entry, ...values) =>
+        read.push([a, b, c, d, deadline, notBefore, ...values]),
+    });
+    const hash = [1, 2, 3, 4, 2_000_000_000_000, 1_900_000_000_000];
+    expect(read).toEqual([
+      [0xabcd, 1_800_000_000_000, 2, ['planner', 'plan', 'reply:asker', '']],
+      [...hash, 0, expect.any(Number), expect.any(Number)],
+      [...hash, 1, 5, 12],
+    ]);
+  });
+});
+
+describe('records of level 2, which have a schedule,', () => {
+  const schedule = { ...HEAD, kind: Kind.schedule };
+  const entry = encodeEntry(schedule, BODY);
+
+  test('are marked, so that an older broker ends instead of delivering it', () => {
+    const owner = new OwnerRecordWriter();
+    const byOwner = (write: (to: OwnerRecordWriter) => void): number => {
+      const joint = new OwnerRecordWriter();
+      write(owner);
+      joint.append(owner);
+      owner.reset();
+      return joint.finishRecord(1, { revision: 1, counter: 1 }, 1, false)[1]!;
+    };
+    const moved = movedEntry({ ...COPIED, ...schedule, death: undefined }, HEAD.hash, entry);
+    expect(byOwner((to) => to.repeat(FIRST, 9, 4, 1, 2))).toBe(2);
+    expect(byOwner((to) => to.copy(COPIED, entry))).toBe(2);
+    expect(byOwner((to) => to.post({ destination: 2, number: 1, mailbox: '', type: '', entry: moved }))).toBe(
+      2,
+    );
+    expect(byOwner((to) => to.copy(COPIED, ENTRY))).toBe(1);
+
+    const tasks = new TasksRecordWriter();
+    const byAnyone = (write: () => void): number => {
+      write();
+      return tasks.finish(1, 1)[1]!;
+    };
+    expect(byAnyone(() => tasks.add('planner', '', schedule, BODY, 0, BODY.length))).toBe(2);
+    expect(byAnyone(() => tasks.put({ mailbox: 'planner', type: '', entry: moved }))).toBe(2);
+    expect(byAnyone(() => tasks.put({ mailbox: 'planner', type: '', entry: ENTRY }))).toBe(1);
+  });
+
+  test('say when it is due as ever', () => {
+    const writer = new OwnerRecordWriter();
+    writer.repeat(FIRST, 9, 4, 1_800_000_000_000, 1_800_000_060_000);
+    const written = writer.finishRecord(0xabcd, { revision: 3, counter: 4 }, 1_800_000_000_000, false);
+    expect(written.toString('hex')).toBe(REPEAT);
+    const read: unknown[] = [];
+    const to = { repeat: (...values: unknown[]) => read.push(values) } as unknown as OwnerOperations;
+    readOwner(written, new TextCache(), to);
+    expect(read).toEqual([[FIRST, 9, 4, 1_800_000_000_000, 1_800_000_060_000]]);
+  });
+});
+
+/** What brokers tell each other: edges about their sessions, owners about deliveries. */
+const EDGE_SAYS =
+  '0101000000040302010807060502000000080000006120636c69656e7402010000000200000007000000706c616e6e657203' +
+  '0003000000616e6e0104000000050000000100000004000000706c616e01000000020000006964000000c585317a42030100' +
+  '0000020000000401000000020000000300000005010000000106030004000000000005000000070100000002000000060000' +
+  '006120626f647908010000000300010009000000070000000000040005000000060000000700000009010000000600000061' +
+  '20626f64790a01000000030002000000010000000300010009000000070000000000040005000000060000000c0100000002' +
+  '000000030000000b01000000010d01000000';
+const OWNER_SAYS =
+  '010100000002000000030300000000c585317a42030001000900000007000000000004000500000006000000060000006120' +
+  '626f647902010000000300020000000301000000030001000900000007000000000004000500000006000000040100000003' +
+  '0001000900000007000000000004000500000006000000050100000003000100090000000700000000000400050000000600' +
+  '00000900000063616e63656c6c65640601000000060000006120626f64790702000000030000000802000000080800000008' +
+  '000000746f6f206d756368000000000d0000006c696d6974732e77696e646f770901000000020000000a0100000002000000';
+const LEASE: LeaseName = { shard: 3, order: FIRST, tag: 9, delivery: 4, epoch: 5, slot: 6 };
+const MESSAGE = [BODY, 0, BODY.length];
+const ATTACHMENT = {
+  number: 2,
+  mailbox: 'planner',
+  shard: 3,
+  agent: 'ann',
+  listener: true,
+  window: 4,
+  maxWindow: 5,
+  types: ['plan'],
+  taskIds: ['id'],
+  attachedAt: 1_800_000_000_000,
+};
+const EDGE: Readonly<Record<keyof EdgeVisitor, readonly unknown[]>> = {
+  session: [1, { id: SESSION, incarnation: 2, client: 'a client' }],
+  attach: [1, ATTACHMENT],
+  detach: [1, 2],
+  window: [1, 2, 3],
+  pause: [1, true],
+  reported: [3, 4, 5],
+  settle: [1, 2, ...MESSAGE],
+  extend: [1, LEASE, 7],
+  progress: [1, ...MESSAGE],
+  reconcile: [1, 3, 2, [LEASE]],
+  taken: [1, 2, 3],
+  gone: [1, true],
+  moved: [1],
+};
+const REFUSAL = new HubError('exhausted', 'too much', { limit: 'limits.window', retryAfterMs: 8 });
+const DELIVERY = {
+  attachment: 2,
+  lease: LEASE,
+  attempt: 3,
+  acceptedMs: 1_800_000_000_000,
+  isResult: true,
+  bytes: BODY,
+  start: 0,
+  end: BODY.length,
+};
+const OWNERS: Readonly<Record<keyof OwnerVisitor, readonly unknown[]>> = {
+  deliver: [1, DELIVERY],
+  reconciled: [1, 3, 2],
+  ended: [1, LEASE],
+  kept: [1, LEASE],
+  abort: [1, LEASE, 'cancelled'],
+  tell: [1, ...MESSAGE],
+  settled: [2, 3],
+  refused: [2, REFUSAL],
+  attached: [1, 2],
+  replaced: [1, 2],
+};
+
+// Brokers that don't understand each other break their links: tasks stand still, and some are delivered twice.
+test.each([
+  ['an edge', EdgeOps, EDGE, EDGE_SAYS],
+  ['an owner', OwnerOps, OWNERS, OWNER_SAYS],
+])('during an update %s says to brokers of another version what it has ever said', (_, Ops, said, ever) => {
+  const writer = new ByteWriter(64);
+  const ops = new (Ops as new (sink: OpsSink) => object)({ writer, touch() {} });
+  for (const [name, values] of Object.entries(said))
+    (ops as Record<string, (...values: readonly unknown[]) => void>)[name]!(...values);
+  expect(writer.take().toString('hex')).toBe(ever);
+});
