@@ -6,7 +6,7 @@ import { serveHttp } from './obs/server.ts';
 import { KubeClient } from './kube/client.ts';
 import { OperatorMetrics } from './obs/metrics.ts';
 import { Operator } from './operator.ts';
-import { HttpPods } from './controller/broker-client.ts';
+import { HttpBrokerClient } from './controller/broker-client.ts';
 
 async function main(): Promise<void> {
   const config = loadOperatorConfig(process.env);
@@ -25,7 +25,7 @@ async function main(): Promise<void> {
   });
   const operator: Operator = new Operator({
     kube,
-    pods: new HttpPods(),
+    pods: new HttpBrokerClient(),
     clock: systemClock,
     random: systemRandom,
     logger,

@@ -1,11 +1,11 @@
 import type { Clock, Random } from '../src/std/clock.ts';
 import type { Logger } from '../src/std/logger.ts';
 import type { OperatorConfig } from './config.ts';
-import { Answers } from './controller/broker-reports.ts';
+import { BrokerReportCache } from './controller/broker-reports.ts';
 import { Reconciler } from './controller/reconciler.ts';
 import { Caches } from './controller/caches.ts';
 import { Controller } from './controller/controller.ts';
-import { DefinitionKeeper } from './controller/crd-installer.ts';
+import { CrdInstaller } from './controller/crd-installer.ts';
 import type { BrokerClusterObject } from './controller/kinds.ts';
 import { NamespaceOperators } from './controller/namespace-operators.ts';
 import { Observer } from './controller/observe.ts';
@@ -14,12 +14,12 @@ import { Elector } from './kube/leader-election.ts';
 import { EventRecorder } from './kube/events.ts';
 import type { Kube } from './kube/kube.ts';
 import type { OperatorMetrics } from './obs/metrics.ts';
-import type { Pods } from './controller/broker-client.ts';
+import type { BrokerClient } from './controller/broker-client.ts';
 
 /** The parts of an {@link Operator}. */
 export interface OperatorParts {
   readonly kube: Kube;
-  readonly pods: Pods;
+  readonly pods: BrokerClient;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -48,7 +48,7 @@ export class Operator {
       namespace: config.namespace,
       changed: (key) => this.#controller.enqueue(key),
     });
-    const answers = new Answers(pods, clock);
+    const answers = new BrokerReportCache(pods, clock);
     const reconciler = new Reconciler({
       kube,
       clock,
@@ -81,7 +81,7 @@ export class Operator {
       waited: (ms) => metrics?.waited(ms),
       reconciled: (outcome, ms) => metrics?.reconciled(outcome, ms),
     });
-    const definition = new DefinitionKeeper(kube, clock, logger);
+    const definition = new CrdInstaller(kube, clock, logger);
     this.#elector = new Elector({
       ...common,
       lease: config.lease,

@@ -20,7 +20,7 @@ export interface PodAddress {
 }
 
 /** Calls of brokers. Every failure is a HubError. */
-export interface Pods {
+export interface BrokerClient {
   capacity(pod: PodAddress, signal: AbortSignal): Promise<Capacity>;
   /** The progress of its drain. */
   drainStatus(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer>;
@@ -40,8 +40,8 @@ export interface Pods {
 const TIMEOUT_MS = 3000;
 const MAX_BODY_BYTES = 4 * 2 ** 20;
 
-/** {@link Pods} over HTTP. */
-export class HttpPods implements Pods {
+/** {@link BrokerClient} over HTTP. */
+export class HttpBrokerClient implements BrokerClient {
   readonly #timeoutMs: number;
 
   constructor({ timeoutMs = TIMEOUT_MS }: { readonly timeoutMs?: number } = {}) {

@@ -1,7 +1,7 @@
 import type { Clock } from '../../src/std/clock.ts';
 import { toHubError } from '../../src/std/errors.ts';
 import type { BrokerAnswers } from '../plan/pod-view.ts';
-import type { PodAddress, Pods } from './broker-client.ts';
+import type { PodAddress, BrokerClient } from './broker-client.ts';
 
 /** A pod to ask. */
 export interface Asked {
@@ -17,13 +17,13 @@ interface Known extends BrokerAnswers {
 }
 
 /** The last answers of the brokers. Asks again when they are no longer recent. */
-export class Answers {
-  readonly #pods: Pods;
+export class BrokerReportCache {
+  readonly #pods: BrokerClient;
   readonly #clock: Clock;
   /** By the key of the cluster, then by the uid of the pod. */
   readonly #known = new Map<string, ReadonlyMap<string, Known>>();
 
-  constructor(pods: Pods, clock: Clock) {
+  constructor(pods: BrokerClient, clock: Clock) {
     this.#pods = pods;
     this.#clock = clock;
   }

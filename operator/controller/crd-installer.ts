@@ -43,7 +43,7 @@ export async function keepDefinition(kube: Kube, logger: Logger, version = ownVe
 const AGAIN_MS = 60_000;
 
 /** Keeps the definition up to date while it is started. */
-export class DefinitionKeeper {
+export class CrdInstaller {
   readonly #kube: Kube;
   readonly #clock: Clock;
   readonly #logger: Logger;

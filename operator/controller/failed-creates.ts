@@ -2,7 +2,7 @@ import type { KubeObject } from '../api/object.ts';
 import type { Kube, KubeType } from '../kube/kube.ts';
 import type { PodObject } from '../plan/pod-view.ts';
 import type { SetObject } from '../plan/pools/pool.ts';
-import type { Obstacle } from '../plan/status/conditions.ts';
+import type { Blocker } from '../plan/status/conditions.ts';
 
 /** An Event written by Kubernetes itself, with the fields that the operator reads. */
 interface Event extends KubeObject {
@@ -22,9 +22,9 @@ export async function refusedPods(
   sets: readonly SetObject[],
   pods: readonly PodObject[],
   signal: AbortSignal,
-): Promise<readonly Obstacle[]> {
+): Promise<readonly Blocker[]> {
   const made = new Set(pods.map(({ metadata }) => metadata.name));
-  const found: Obstacle[] = [];
+  const found: Blocker[] = [];
   for (const { metadata, spec } of sets) {
     const { name, namespace } = metadata;
     const missing = Array.from({ length: spec?.replicas ?? 0 }, (_, ordinal) => `${name}-${ordinal}`).filter(

@@ -14,10 +14,10 @@ import type { SetObject } from '../plan/pools/pool.ts';
 import { parseQuantity } from '../plan/quantity.ts';
 import { FILES } from '../plan/resources/broker-config.ts';
 import { secretReferences } from '../plan/resources/secrets.ts';
-import type { Obstacle } from '../plan/status/conditions.ts';
+import type { Blocker } from '../plan/status/conditions.ts';
 import { parseTime } from '../plan/format.ts';
-import type { PodAddress, Pods } from './broker-client.ts';
-import type { Answers } from './broker-reports.ts';
+import type { PodAddress, BrokerClient } from './broker-client.ts';
+import type { BrokerReportCache } from './broker-reports.ts';
 import { isFormer } from './caches.ts';
 import type { Caches } from './caches.ts';
 import { natsPublicKey, newNatsSeed } from '../../src/std/nkeys.ts';
@@ -30,8 +30,8 @@ import { refusedPods } from './failed-creates.ts';
 export interface ObserverOptions {
   readonly kube: Kube;
   readonly caches: Caches;
-  readonly answers: Answers;
-  readonly pods: Pick<Pods, 'placement'>;
+  readonly answers: BrokerReportCache;
+  readonly pods: Pick<BrokerClient, 'placement'>;
   readonly clock: Clock;
   readonly random: Random;
   readonly defaultImages: Snapshot['defaultImages'];
@@ -73,7 +73,7 @@ export class Observer {
   /** @throws HubError if something can't be observed. Then nothing may be changed. */
   async observe(
     cluster: BrokerCluster,
-    obstacles: readonly Obstacle[],
+    obstacles: readonly Blocker[],
     signal: AbortSignal,
   ): Promise<Observation> {
     const { caches, clock, random, answers, defaultImages } = this.#options;

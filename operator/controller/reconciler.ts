@@ -20,9 +20,9 @@ import type { Plan, Snapshot } from '../plan/plan.ts';
 import type { PodView } from '../plan/pod-view.ts';
 import type { Child } from '../plan/resources/child.ts';
 import { natsCredentials } from '../plan/resources/secrets.ts';
-import type { Obstacle } from '../plan/status/conditions.ts';
-import type { PodAddress, Pods } from './broker-client.ts';
-import type { Answers } from './broker-reports.ts';
+import type { Blocker } from '../plan/status/conditions.ts';
+import type { PodAddress, BrokerClient } from './broker-client.ts';
+import type { BrokerReportCache } from './broker-reports.ts';
 import type { Caches } from './caches.ts';
 import type { Result } from './controller.ts';
 import { BROKER_CLUSTER, CHILDREN, CLAIM, OPTIONAL, POD, SECRET } from './kinds.ts';
@@ -36,8 +36,8 @@ export interface ReconcilerOptions {
   readonly kube: Kube;
   readonly caches: Caches;
   readonly observer: Observer;
-  readonly answers: Answers;
-  readonly pods: Pods;
+  readonly answers: BrokerReportCache;
+  readonly pods: BrokerClient;
   readonly applier: Applier;
   readonly events: Pick<EventRecorder, 'record'>;
   readonly clock: Clock;
@@ -65,9 +65,9 @@ const UNSEEN_MS = 1000;
 export class Reconciler {
   readonly #options: ReconcilerOptions;
   /** What the API server refused the last time, by the key of the cluster. */
-  readonly #refused = new Map<string, readonly Obstacle[]>();
+  readonly #refused = new Map<string, readonly Blocker[]>();
   /** Why the brokers refused the placement rules, by the key of the cluster. */
-  readonly #unplaced = new Map<string, Obstacle>();
+  readonly #unplaced = new Map<string, Blocker>();
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
@@ -174,9 +174,9 @@ export class Reconciler {
   }
 
   /** Returns what the API server has refused for good. Everything else is applied nevertheless. */
-  async #apply(planned: Plan, cluster: BrokerCluster, signal: AbortSignal): Promise<readonly Obstacle[]> {
+  async #apply(planned: Plan, cluster: BrokerCluster, signal: AbortSignal): Promise<readonly Blocker[]> {
     const { applier, caches, kube, observer } = this.#options;
-    const refused: Obstacle[] = [];
+    const refused: Blocker[] = [];
     const attempt = async (what: string, write: () => Promise<unknown>): Promise<void> => {
       try {
         await write();
@@ -302,7 +302,7 @@ export class Reconciler {
   }
 
   /** Reports in the status why nothing can be done at all. */
-  async #sayWrong(object: BrokerClusterObject, obstacle: Obstacle, signal: AbortSignal): Promise<Result> {
+  async #sayWrong(object: BrokerClusterObject, obstacle: Blocker, signal: AbortSignal): Promise<Result> {
     const { applier, caches, clock } = this.#options;
     const verdicts = [
       { type: 'Ready', status: 'False', ...obstacle },
@@ -331,6 +331,6 @@ function textsOf({ data = {} }: SecretObject): Readonly<Record<string, string>> 
   );
 }
 
-function sameObstacles(a: readonly Obstacle[], b: readonly Obstacle[]): boolean {
+function sameObstacles(a: readonly Blocker[], b: readonly Blocker[]): boolean {
   return a.length === b.length && a.every(({ message }, index) => message === b[index]?.message);
 }

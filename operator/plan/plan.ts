@@ -18,8 +18,8 @@ import { otherServers, smallClaims } from './nats/volumes.ts';
 import { podHealth } from './status/pod-health.ts';
 import { configMapsOf } from './pod-view.ts';
 import type { PodView } from './pod-view.ts';
-import { deafPod, leftoverPools } from './pools/orphaned.ts';
-import type { Leftover } from './pools/orphaned.ts';
+import { unreachablePod, leftoverPools } from './pools/orphaned.ts';
+import type { OrphanedPool } from './pools/orphaned.ts';
 import { planPlacement } from './pools/placement.ts';
 import { lostPods, planPool, templateRevision } from './pools/pool.ts';
 import type { PoolPlan, PoolState, Removal, SetObject } from './pools/pool.ts';
@@ -29,7 +29,7 @@ import { generatedSecrets, secretReferences } from './resources/secrets.ts';
 import { planRollout } from './pools/rollout.ts';
 import { statusOf } from './status/status.ts';
 import { natsDeadlineSeconds } from './status/conditions.ts';
-import type { NatsSituation, Obstacle, Situation } from './status/conditions.ts';
+import type { NatsSituation, Blocker, ConditionInput } from './status/conditions.ts';
 import { parseTime } from './format.ts';
 
 /** What a plan needs to know about a Secret, without its contents. */
@@ -68,10 +68,10 @@ export interface Snapshot {
   /** A broker's answer about pools and placement; undefined if none was needed, or could be asked. */
   readonly placement?: PlacementDocument | undefined;
   /** Why Kubernetes creates no further pods, if so. */
-  readonly refused?: readonly Obstacle[] | undefined;
+  readonly refused?: readonly Blocker[] | undefined;
   readonly foreignAutoscalers: readonly string[];
   /** What failed when it was last tried, each with its remedy. */
-  readonly obstacles: readonly Obstacle[];
+  readonly obstacles: readonly Blocker[];
   /** Generates a new random token. */
   readonly token: () => string;
   /** Generates the seed of a new NATS user. */
@@ -138,7 +138,7 @@ export function plan(snapshot: Snapshot): Plan {
       servers: nats,
       brokers: Object.values(snapshot.pods).flat(),
     });
-  const situation: Situation = {
+  const situation: ConditionInput = {
     now,
     cluster,
     pools,
@@ -176,7 +176,7 @@ export function plan(snapshot: Snapshot): Plan {
       // Pods on lost nodes remain even after the StatefulSet of their pool has gone.
       ...Object.entries(snapshot.pods).flatMap(([name, pods]) => {
         if (cluster.spec.pools.some((pool) => pool.name === name)) return [];
-        return [...lostPods(pods, now, blind), ...(frozen ? [] : deafPod(pods))];
+        return [...lostPods(pods, now, blind), ...(frozen ? [] : unreachablePod(pods))];
       }),
       ...(nats?.rollout.state === 'next'
         ? [{ pod: nats.rollout.pod, force: false, reason: nats.rollout.reason }]
@@ -272,8 +272,8 @@ function find(children: readonly KubeObject[], kind: string, name: string): SetO
     SetObject | undefined;
 }
 
-function missingSecrets({ cluster, secrets, kinds, children }: Snapshot): readonly Obstacle[] {
-  return secretReferences(cluster).flatMap(({ name, keys, field }): Obstacle[] => {
+function missingSecrets({ cluster, secrets, kinds, children }: Snapshot): readonly Blocker[] {
+  return secretReferences(cluster).flatMap(({ name, keys, field }): Blocker[] => {
     const found = secrets[name];
     if (found === undefined) {
       if (field === 'spec.tls.issuerRef') return [notIssued(name, kinds.certificate, children)];
@@ -288,7 +288,7 @@ function missingSecrets({ cluster, secrets, kinds, children }: Snapshot): readon
 }
 
 /** Explains why there is no certificate yet. */
-function notIssued(name: string, known: boolean, children: readonly KubeObject[]): Obstacle {
+function notIssued(name: string, known: boolean, children: readonly KubeObject[]): Blocker {
   if (!known) {
     const message =
       'spec.tls.issuerRef: this Kubernetes has no kind Certificate of cert-manager.io/v1; install cert-manager, or name a ' +
@@ -303,7 +303,7 @@ function notIssued(name: string, known: boolean, children: readonly KubeObject[]
 }
 
 /** What else pods need, besides the Secrets in the spec. */
-function missingOthers(snapshot: Snapshot): readonly Obstacle[] {
+function missingOthers(snapshot: Snapshot): readonly Blocker[] {
   const { cluster, children, secrets, natsKeys, natsVolumes = [], issuer } = snapshot;
   const { auth, nats } = cluster.spec;
   const found = [...otherServers(cluster, children, natsVolumes)];
@@ -348,7 +348,7 @@ function natsSituation(
 function superfluous(
   { cluster, children, pods, natsPods }: Snapshot,
   wanted: readonly Child[],
-  leftovers: readonly Leftover[],
+  leftovers: readonly OrphanedPool[],
 ): readonly KubeObject[] {
   const id = ({ kind, metadata }: KubeObject): string => `${kind}/${metadata.name}`;
   const kept = new Set(wanted.map(id));
@@ -369,7 +369,7 @@ function superfluous(
 }
 
 function again(
-  { cluster, pools, nats, obstacles, placement, leaving, rotating }: Situation,
+  { cluster, pools, nats, obstacles, placement, leaving, rotating }: ConditionInput,
   now: number,
 ): number {
   const active =

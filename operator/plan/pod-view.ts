@@ -50,7 +50,7 @@ export interface PodObject extends KubeObject {
 }
 
 /** What keeps a pod from working, in the words of Kubernetes. */
-export interface Trouble {
+export interface PodProblem {
   /** `ImagePullBackOff`, `CrashLoopBackOff` or `Unschedulable`, for example. */
   readonly reason: string;
   readonly message: string;
@@ -93,7 +93,7 @@ export interface PodView {
   readonly deleting: boolean;
   /** Whether its StatefulSet was deleted without it. */
   readonly orphaned: boolean;
-  readonly trouble: Trouble | undefined;
+  readonly trouble: PodProblem | undefined;
   /** The ConfigMaps that it mounts. */
   readonly configMaps: readonly string[];
   readonly answers: BrokerAnswers;
@@ -165,7 +165,7 @@ function troubleOf(
   own: ContainerStatus | undefined,
   since: number,
   ageMs: number,
-): Trouble | undefined {
+): PodProblem | undefined {
   // A pod that is being deleted may end.
   if (metadata.deletionTimestamp !== undefined) return undefined;
   const waiting = own?.state?.waiting;
@@ -187,7 +187,7 @@ function troubleOf(
  * something in vain reports it when it ends, and is then started to wait again. One that was killed has nothing to
  * report, unless it ran out of memory.
  */
-function relapseOf(own: ContainerStatus | undefined, since: number): Trouble | undefined {
+function relapseOf(own: ContainerStatus | undefined, since: number): PodProblem | undefined {
   const startedAt = parseTime(own?.state?.running?.startedAt);
   const ended = own?.lastState?.terminated;
   if (own?.ready !== false || startedAt === undefined || since > startedAt) return undefined;
@@ -199,7 +199,7 @@ function relapseOf(own: ContainerStatus | undefined, since: number): Trouble | u
  * Gives the same text whether the container has just ended, waits for its restart, or runs again, as that changes
  * often.
  */
-function crashOf({ exitCode = 0, reason = 'Error', message = '' }: TerminatedState): Trouble {
+function crashOf({ exitCode = 0, reason = 'Error', message = '' }: TerminatedState): PodProblem {
   const lines = message.trim().split('\n');
   // Our programs end with such a line. Logs come before it, and a hint for the command line after it.
   const error = lines.findLast((line) => line.startsWith(ERROR))?.slice(ERROR.length);

@@ -1,7 +1,7 @@
 import type { PeerCertificate } from 'node:tls';
 import type { Handler } from '../grpc/call.ts';
 import type { Done } from '../std/done.ts';
-import type { BrokerAnswer, BrokersQuestion } from '../broker/rpc/router.ts';
+import type { BrokerResponse, BrokerRpc } from '../broker/rpc/router.ts';
 import {
   DEFAULT_NAMESPACE,
   DEFAULT_NAMESPACE_WORD,
@@ -12,13 +12,13 @@ import { HubError, toHubError } from '../std/errors.ts';
 import type { Namespaces } from './policy/namespaces.ts';
 import type { Policy } from './policy/policy.ts';
 import type { Principal } from './policy/principal.ts';
-import type { Act } from './policy/permissions.ts';
-import { Rights } from './policy/permissions.ts';
-import { Names } from '../wire/native/namespace-mapper.ts';
+import type { Action } from './policy/permissions.ts';
+import { Permissions } from './policy/permissions.ts';
+import { NamespaceMapper } from '../wire/native/namespace-mapper.ts';
 import { received } from '../wire/native/service.ts';
 import { statusOf } from '../obs/internal-errors.ts';
 import type { Actor, Audit } from './audit.ts';
-import type { Credentials, Lock } from './authenticator.ts';
+import type { Credentials, Authenticator } from './authenticator.ts';
 import { addressOfPeer } from './authenticator.ts';
 import { isProxied } from '../transport/local-caller.ts';
 
@@ -32,7 +32,7 @@ const POLL_MS = 2000;
 const NAMESPACE_KEY = 'agenthub-namespace';
 
 /** What a gRPC call tells about its caller. */
-export interface Caller {
+export interface CallCredentials {
   readonly metadata: { get(name: string): readonly unknown[] };
   getPeer(): string;
   getPath(): string;
@@ -40,35 +40,35 @@ export interface Caller {
 }
 
 /** An authenticated caller. */
-export interface Admission {
+export interface Caller {
   readonly principal: Principal;
   readonly peer: string;
   /** The caller as the audit log names it. */
   readonly actor: Actor;
   /** Translates the names of the namespace that the call refers to. */
-  readonly names: Names;
+  readonly names: NamespaceMapper;
   /** Whether its sessions must be protected from other callers, who may be strangers. */
-  readonly apart: boolean;
+  readonly isolated: boolean;
   /** What it may do under the policy that was in force when it was admitted. */
-  readonly rights: Rights;
+  readonly permissions: Permissions;
   /** What it may do under the current policy, with its current groups. */
-  judged(): Rights;
+  currentPermissions(): Permissions;
   /** Whether its credentials are still valid, apart from their expiry. */
-  stands(): boolean;
+  isStillValid(): boolean;
   /** Throws HubError `permission`, and writes it to the audit log, if the caller may not do that now. */
-  require(act: Act, field: string): void;
+  require(act: Action, field: string): void;
   /** Writes the refusal to the audit log, and throws it. */
   refuse(refusal: HubError): never;
   /** Returns a check for each task that it publishes, or `undefined` if it may publish everything. */
-  guard(rights: Rights): Guard | undefined;
+  guard(permissions: Permissions): Guard | undefined;
 }
 
 /** Returns the reason why a task may not be published, or `undefined` if it may. */
 type Guard = (mailbox: string, type: string, requester: string) => HubError | undefined;
 
-/** The dependencies of a {@link Door}. */
-export interface DoorOptions {
-  readonly lock: Lock;
+/** The dependencies of a {@link AccessControl}. */
+export interface AccessControlOptions {
+  readonly authenticator: Authenticator;
   readonly audit: Audit;
   /** The current policy, or `undefined` if there is none. */
   readonly policy: () => Policy | undefined;
@@ -79,19 +79,19 @@ export interface DoorOptions {
 }
 
 /** Authenticates callers, and determines their rights. */
-export class Door {
+export class AccessControl {
   readonly audit: Audit;
-  private readonly options: DoorOptions;
-  private readonly known = new Map<string, Rights>();
+  private readonly options: AccessControlOptions;
+  private readonly known = new Map<string, Permissions>();
   private judgedBy: Policy | undefined;
 
-  constructor(options: DoorOptions) {
+  constructor(options: AccessControlOptions) {
     this.options = options;
     this.audit = options.audit;
   }
 
   /** Whether there may be namespaces other than the default one. */
-  get divided(): boolean {
+  get multiTenant(): boolean {
     const { namespaces, showNamespaces } = this.options;
     return showNamespaces?.() === true || namespaces?.().empty === false;
   }
@@ -100,7 +100,7 @@ export class Door {
    * Authenticates the caller of a gRPC method. The error is `unauthenticated` or, for the namespace that it asks for,
    * `permission` or `invalid`.
    */
-  admit(caller: Caller, done: Done<Admission>): void {
+  admit(caller: CallCredentials, done: Done<Caller>): void {
     const [asked] = caller.metadata.get(NAMESPACE_KEY);
     const namespace = typeof asked === 'string' && asked !== '' ? asked : undefined;
     this.enterWith(credentialsOf(caller), caller.getPeer(), caller.getPath(), done, namespace);
@@ -115,11 +115,11 @@ export class Door {
     credentials: Credentials,
     peer: string,
     action: string,
-    done: Done<Admission>,
+    done: Done<Caller>,
     asked?: string,
   ): void {
-    const { lock, audit } = this.options;
-    lock.authenticate(credentials, (error, principal) => {
+    const { authenticator, audit } = this.options;
+    authenticator.authenticate(credentials, (error, principal) => {
       if (error) {
         audit.refused({ who: '', peer }, action, error);
         return done(error, undefined);
@@ -131,13 +131,13 @@ export class Door {
         audit.refused(actorIn(home, principal, peer), action, refusal);
         return done(refusal, undefined);
       }
-      done(undefined, new Visitor(this, principal, namespace, peer, action));
+      done(undefined, new AuthenticatedCaller(this, principal, namespace, peer, action));
     });
   }
 
   /** Whether that principal would still be admitted to that namespace. */
-  stands(principal: Principal, namespace: string): boolean {
-    const now = this.options.lock.renewed(principal);
+  isStillValid(principal: Principal, namespace: string): boolean {
+    const now = this.options.authenticator.renewed(principal);
     return now !== undefined && !this.namespaceRefusal(now, namespace);
   }
 
@@ -157,40 +157,41 @@ export class Door {
       return new HubError('permission', `${principal.name} may not leave its namespace, ${home}`, { field });
     }
     if (!isNamespace(namespace)) return new HubError('invalid', NAMESPACE_ADVICE, { field });
-    return this.rightsOf(principal, home).refusal({ does: 'admin', to: 'namespaces' }, field);
+    return this.permissionsOf(principal, home).refusal({ verb: 'admin', resource: 'namespaces' }, field);
   }
 
   /** The principal with its current groups. */
   renewed(principal: Principal): Principal {
-    return this.options.lock.renewed(principal) ?? principal;
+    return this.options.authenticator.renewed(principal) ?? principal;
   }
 
   /** What the principal may do in that namespace under the current policy. */
-  rightsOf(principal: Principal, namespace: string): Rights {
+  permissionsOf(principal: Principal, namespace: string): Permissions {
     const policy = this.options.policy();
     if (policy !== this.judgedBy || this.known.size >= REMEMBERED) this.known.clear();
     this.judgedBy = policy;
     const key = [namespace, principal.role, principal.name, ...principal.groups].join('\n');
-    let rights = this.known.get(key);
-    if (rights === undefined) this.known.set(key, (rights = Rights.of(principal, policy, namespace)));
-    return rights;
+    let permissions = this.known.get(key);
+    if (permissions === undefined)
+      this.known.set(key, (permissions = Permissions.of(principal, policy, namespace)));
+    return permissions;
   }
 }
 
 /** An authenticated caller with the action that it was admitted for. */
-class Visitor implements Admission {
+class AuthenticatedCaller implements Caller {
   readonly principal: Principal;
-  readonly rights: Rights;
+  readonly permissions: Permissions;
   readonly peer: string;
-  readonly names: Names;
-  private readonly door: Door;
+  readonly names: NamespaceMapper;
+  private readonly access: AccessControl;
   private readonly action: string;
 
-  constructor(door: Door, principal: Principal, namespace: string, peer: string, action: string) {
-    this.door = door;
+  constructor(access: AccessControl, principal: Principal, namespace: string, peer: string, action: string) {
+    this.access = access;
     this.principal = principal;
-    this.names = Names.of(namespace);
-    this.rights = door.rightsOf(principal, namespace);
+    this.names = NamespaceMapper.of(namespace);
+    this.permissions = access.permissionsOf(principal, namespace);
     this.peer = peer;
     this.action = action;
   }
@@ -199,34 +200,34 @@ class Visitor implements Admission {
     return actorIn(this.names.namespace, this.principal, this.peer);
   }
 
-  get apart(): boolean {
-    return this.rights.limited || !this.names.isDefault || this.door.divided;
+  get isolated(): boolean {
+    return this.permissions.limited || !this.names.isDefault || this.access.multiTenant;
   }
 
-  judged(): Rights {
-    return this.door.rightsOf(this.door.renewed(this.principal), this.names.namespace);
+  currentPermissions(): Permissions {
+    return this.access.permissionsOf(this.access.renewed(this.principal), this.names.namespace);
   }
 
-  stands(): boolean {
-    return this.door.stands(this.principal, this.names.namespace);
+  isStillValid(): boolean {
+    return this.access.isStillValid(this.principal, this.names.namespace);
   }
 
-  require(act: Act, field: string): void {
-    const refusal = this.judged().refusal(act, field);
+  require(act: Action, field: string): void {
+    const refusal = this.currentPermissions().refusal(act, field);
     if (refusal) this.refuse(refusal);
   }
 
   refuse(refusal: HubError): never {
-    this.door.audit.refused(this.actor, this.action, refusal);
+    this.access.audit.refused(this.actor, this.action, refusal);
     throw refusal;
   }
 
-  guard(rights: Rights): Guard | undefined {
-    if (!rights.limited) return undefined;
+  guard(permissions: Permissions): Guard | undefined {
+    if (!permissions.limited) return undefined;
     return (to, type, requester) => {
-      if (rights.publishes(to, type, requester)) return undefined;
-      const refusal = rights.refusal({ does: 'publish', to, type, requester }, 'task.to');
-      if (refusal) this.door.audit.refused(this.actor, this.action, refusal);
+      if (permissions.publishes(to, type, requester)) return undefined;
+      const refusal = permissions.refusal({ verb: 'publish', resource: to, type, requester }, 'task.to');
+      if (refusal) this.access.audit.refused(this.actor, this.action, refusal);
       return refusal;
     };
   }
@@ -236,7 +237,7 @@ function actorIn(namespace: string, { name: who }: Principal, peer: string): Act
   return { who, peer, ...(namespace === DEFAULT_NAMESPACE ? {} : { namespace }) };
 }
 
-function credentialsOf(caller: Caller): Credentials {
+function credentialsOf(caller: CallCredentials): Credentials {
   const { metadata } = caller;
   const [authorization] = metadata.get('authorization');
   // A proxy on this machine speaks for other clients, who must not be trusted like local ones.
@@ -253,15 +254,15 @@ function credentialsOf(caller: Caller): Credentials {
  * call. `answer` gets and returns all names in the form used inside the cluster.
  */
 export function unary<Request, Response>(
-  door: Pick<Door, 'admit'>,
-  answer: (request: Request, admission: Admission, caller: Caller) => Response | Promise<Response>,
+  access: Pick<AccessControl, 'admit'>,
+  answer: (request: Request, admission: Caller, caller: CallCredentials) => Response | Promise<Response>,
 ): Handler<Request, Response> {
   return (call, respond) => {
-    door.admit(call, (refused, admission) => {
+    access.admit(call, (refused, caller) => {
       if (refused) return respond(statusOf(refused));
-      const { names } = admission;
+      const { names } = caller;
       const answered = async (): Promise<Response> =>
-        names.leaving(await answer(names.entering(received(call.request)), admission, call));
+        names.leaving(await answer(names.entering(received(call.request)), caller, call));
       answered().then(
         (response) => respond(null, response),
         (error: unknown) => respond(statusOf(names.isDefault ? error : names.error(toHubError(error)))),
@@ -288,9 +289,9 @@ export function promised<T>(act: (done: Done<T>) => void): Promise<T> {
 
 /** Asks all live brokers. Waits for each for at most `timeoutMs`. */
 export function polled<Request, Response>(
-  question: BrokersQuestion<Request, Response>,
+  question: BrokerRpc<Request, Response>,
   request: Request,
   timeoutMs = POLL_MS,
-): Promise<readonly BrokerAnswer<Response>[]> {
+): Promise<readonly BrokerResponse<Response>[]> {
   return promised((done) => question.ofEach(request, timeoutMs, (answers) => done(undefined, answers)));
 }

@@ -15,8 +15,8 @@ import { holderOf } from './tokens.ts';
 /** The part of a verified client certificate that names the principal. With `none`, certificates don't name anybody. */
 export type CertificateName = 'none' | 'cn' | 'dns' | 'uri';
 
-/** The credentials that a {@link Lock} accepts. */
-export interface LockOptions {
+/** The credentials that a {@link Authenticator} accepts. */
+export interface AuthenticatorOptions {
   /** The current tokens of agents: first those of the configuration, then those of the tokens file, if there is one. */
   readonly tokens: () => readonly Tokens[];
   /** The same for administrators. */
@@ -61,12 +61,12 @@ const MAX_TOKEN = 16 * 1024;
  *
  * {@link isLocalPeer} decides which callers are local. Only the hashes of static tokens are kept in memory.
  */
-export class Lock {
-  readonly #options: LockOptions;
+export class Authenticator {
+  readonly #options: AuthenticatorOptions;
   /** Recently verified JWTs, by their hash. */
-  readonly #believed = new Map<string, { readonly principal: Principal; readonly until: number }>();
+  readonly #verifiedJwts = new Map<string, { readonly principal: Principal; readonly until: number }>();
 
-  constructor(options: LockOptions) {
+  constructor(options: AuthenticatorOptions) {
     this.#options = options;
   }
 
@@ -146,14 +146,14 @@ export class Lock {
   #believe(token: string, issuer: JwtIssuer, done: Done<Principal>): void {
     const { clock } = this.#options;
     const key = hash('sha256', token, 'hex');
-    const known = this.#believed.get(key);
+    const known = this.#verifiedJwts.get(key);
     if (known && clock.now() < known.until) return done(undefined, known.principal);
-    this.#believed.delete(key);
+    this.#verifiedJwts.delete(key);
     issuer.verify(token).then(
       (holder) => {
-        if (this.#believed.size >= BELIEVED) this.#believed.clear();
+        if (this.#verifiedJwts.size >= BELIEVED) this.#verifiedJwts.clear();
         const until = Math.min(holder.expiresAt, clock.now() + BELIEVED_MS);
-        this.#believed.set(key, { principal: holder, until });
+        this.#verifiedJwts.set(key, { principal: holder, until });
         done(undefined, holder);
       },
       (error: unknown) => done(toHubError(error), undefined),

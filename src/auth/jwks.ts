@@ -4,7 +4,7 @@ import { request as httpsRequest } from 'node:https';
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import { createLocalJWKSet, createRemoteJWKSet, customFetch, errors } from 'jose';
 import { readText } from '../config/read-text.ts';
-import { withoutLogin } from '../std/redact-url.ts';
+import { redactUrl } from '../std/redact-url.ts';
 import type { Clock } from '../std/clock.ts';
 import { messageOf } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
@@ -51,8 +51,7 @@ export function remoteKeys(options: RemoteKeysOptions): JWTVerifyGetKey {
       const effect = last ? 'the known keys stay in use for a day' : 'its tokens are refused';
       const message = `fetching ${section}.jwks failed; ${effect}`;
       // Without keys every token causes a fetch, so only changes are logged.
-      if (loggedWarning !== message + reason)
-        logger.warn({ url: withoutLogin(jwks), error: reason }, message);
+      if (loggedWarning !== message + reason) logger.warn({ url: redactUrl(jwks), error: reason }, message);
       loggedWarning = message + reason;
       if (!last) throw error;
     }

@@ -9,7 +9,7 @@ import { principal } from './policy/principal.ts';
 import { claimAt, unmetClaim } from './claims.ts';
 import { remoteKeys } from './jwks.ts';
 import type { LiveFileParts } from '../config/watched-file.ts';
-import { LiveFile } from '../config/watched-file.ts';
+import { WatchedFile } from '../config/watched-file.ts';
 
 /** An issuer of tokens, and the claims that it uses. */
 export interface IssuerOptions {
@@ -48,7 +48,7 @@ export class JwtIssuer {
   readonly issuer: string;
   private readonly options: IssuerOptions;
   private readonly clock: Clock;
-  private readonly file: LiveFile<JWTVerifyGetKey> | undefined;
+  private readonly file: WatchedFile<JWTVerifyGetKey> | undefined;
   private readonly remote: JWTVerifyGetKey | undefined;
 
   /** @throws HubError `invalid` if the file with the keys can't be read or is not accepted. */
@@ -62,7 +62,7 @@ export class JwtIssuer {
       this.remote = remoteKeys({ ...options, clock, logger });
     } else {
       const what = `${section}.jwks: the file ${jwks}`;
-      this.file = new LiveFile({ path: jwks, what, ...parts, read: (text) => readKeys(text, what) });
+      this.file = new WatchedFile({ path: jwks, what, ...parts, read: (text) => readKeys(text, what) });
     }
   }
 

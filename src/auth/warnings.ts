@@ -15,10 +15,10 @@ function adminTokensWarning({ auth, grpc, http }: Config): string | undefined {
   };
   const exposed = Object.entries(hosts).flatMap(([key, host]) => (isLoopbackHost(host) ? [] : key));
   if (exposed.length === 0) return undefined;
-  const rights = auth.policyFile === undefined ? 'is an administrator' : 'has the rights of "loopback"';
+  const permissions = auth.policyFile === undefined ? 'is an administrator' : 'has the rights of "loopback"';
   return (
     `the broker listens beyond loopback (${exposed.join(', ')}) without admin tokens: every connection from ` +
-    `127.0.0.1 or ::1 ${rights}, including those of a TCP proxy or sidecar; set auth.adminTokens or auth.adminTokensFile`
+    `127.0.0.1 or ::1 ${permissions}, including those of a TCP proxy or sidecar; set auth.adminTokens or auth.adminTokensFile`
   );
 }
 

@@ -2,7 +2,7 @@ import type { Cluster, Member } from '../cluster/cluster.ts';
 import type { LinkListener } from '../cluster/link.ts';
 import type { Links } from '../cluster/links.ts';
 import type { Peers } from '../cluster/peers.ts';
-import { Atlas } from '../core/placement/shard-map.ts';
+import { ShardMap } from '../core/placement/shard-map.ts';
 import { idKey } from '../std/hash/id-hash.ts';
 import { anyWithRoom } from '../core/placement/load.ts';
 import type { Balance } from '../core/shard/subscription.ts';
@@ -15,32 +15,32 @@ import type { Logger } from '../std/logger.ts';
 import type { DeliveryDefaults } from './owner/transitions.ts';
 import { taskHash } from '../wire/native/task-scan.ts';
 import { TextCache } from '../wire/codec/text-cache.ts';
-import { Barrier } from './remote/takeover-barrier.ts';
-import { Guests } from './remote/relay-server.ts';
+import { TakeoverBarrier } from './remote/takeover-barrier.ts';
+import { RelayServer } from './remote/relay-server.ts';
 import { Ingress } from './ingress/ingress.ts';
 import { DuplicateChecks } from './tasks/duplicate-report.ts';
-import { KnownTasks } from './tasks/duplicate-check.ts';
+import { DuplicateCheck } from './tasks/duplicate-check.ts';
 import { LayoutFollower } from './layout.ts';
-import { MemoryMark } from './ingress/memory-watermark.ts';
+import { MemoryWatermark } from './ingress/memory-watermark.ts';
 import type { MailboxLimits } from './ingress/capacity.ts';
-import { Occupancy } from './ingress/capacity.ts';
+import { CapacityTracker } from './ingress/capacity.ts';
 import { Owner } from './owner/owner.ts';
 import { Cancellations } from './tasks/cancel.ts';
 import type { Done } from '../std/done.ts';
-import { ProgressDesk } from './sessions/progress.ts';
-import { ProgressPost } from './rpc/progress-relay.ts';
-import { Relay } from './remote/relay-client.ts';
-import { Seating } from './sessions/binder.ts';
+import { ProgressFanout } from './sessions/progress.ts';
+import { ProgressRelay } from './rpc/progress-relay.ts';
+import { RelayClient } from './remote/relay-client.ts';
+import { Binder } from './sessions/binder.ts';
 import { Router } from './rpc/router.ts';
-import { Sessions } from './sessions/registry.ts';
-import { Shards } from './shard-manager.ts';
+import { SessionRegistry } from './sessions/registry.ts';
+import { ShardManager } from './shard-manager.ts';
 import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
 import type { Intake, TaskTraces } from './ingress/tracing.ts';
-import { Tick } from './owner/group-commit.ts';
-import { Trials } from './owner/poison-detector.ts';
-import { Turns } from './owner/namespace-scheduler.ts';
-import type { Retention, Thrift } from './owner/compactor.ts';
-import { Upkeeps } from './maintenance-scheduler.ts';
+import { GroupCommitWindow } from './owner/group-commit.ts';
+import { PoisonDetector } from './owner/poison-detector.ts';
+import { NamespaceScheduler } from './owner/namespace-scheduler.ts';
+import type { Retention, CompactionPolicy } from './owner/compactor.ts';
+import { MaintenanceScheduler } from './maintenance-scheduler.ts';
 
 const UPKEEP_MS = 1000;
 
@@ -77,11 +77,11 @@ export interface BrokerOptions {
   readonly links?: ((edge: LinkListener, owner: LinkListener) => Links) | undefined;
   /** Under load, the time for which owners gather decisions before they write them, in milliseconds. */
   readonly tickMs: number;
-  /** From how many decisions in a record on an owner is under load. Default: that of {@link Tick}. */
+  /** From how many decisions in a record on an owner is under load. Default: that of {@link GroupCommitWindow}. */
   readonly tickDecisions?: number;
   /** How often the upkeep of each shard runs, in milliseconds. The shards take turns. Default: 1000. */
   readonly upkeepMs?: number;
-  readonly thrift?: Partial<Thrift>;
+  readonly thrift?: Partial<CompactionPolicy>;
   /** Ids of ended tasks that a shard remembers. Default: 65,536. */
   readonly knownIds?: number;
   /** Default: nothing is traced. */
@@ -101,33 +101,33 @@ export class Broker {
   readonly log: Log;
   readonly cluster: Cluster;
   /** Knows where each mailbox lives. */
-  readonly atlas: Atlas;
-  readonly shards: Shards;
+  readonly atlas: ShardMap;
+  readonly shards: ShardManager;
   readonly ingress: Ingress;
   /** The {@link ingress}, with traces if there are any. Publishers use this one. */
   readonly intake: Intake;
-  readonly sessions: Sessions;
-  readonly progress: ProgressDesk;
+  readonly sessions: SessionRegistry;
+  readonly progress: ProgressFanout;
   /** Connects the sessions of this broker with owners on other brokers. */
-  readonly relay: Relay;
+  readonly relay: RelayClient;
   /** Connects the sessions of this broker with the owners of their mailboxes, here or on other brokers. */
-  readonly seating: Seating;
+  readonly seating: Binder;
   /** Sends questions about tasks to the brokers that can answer them. */
   readonly router: Router;
   /** How full the shards are, here and on other brokers. */
-  readonly occupancy: Occupancy;
+  readonly occupancy: CapacityTracker;
   readonly startedAt: number;
   readonly metrics: Metrics;
-  readonly memory: MemoryMark;
+  readonly memory: MemoryWatermark;
   private readonly options: BrokerOptions;
   private readonly layout: LayoutFollower;
-  private readonly guests: Guests;
-  private readonly barrier: Barrier;
+  private readonly guests: RelayServer;
+  private readonly barrier: TakeoverBarrier;
   private readonly links: Links | undefined;
   private readonly cancellations: Cancellations;
-  private readonly known: KnownTasks;
+  private readonly known: DuplicateCheck;
   private readonly duplicates: DuplicateChecks;
-  private readonly upkeeps: Upkeeps;
+  private readonly upkeeps: MaintenanceScheduler;
   private current: Phase = 'starting';
   private whenReady = (): void => {};
   private joined = false;
@@ -143,25 +143,25 @@ export class Broker {
     this.cluster = cluster;
     this.log = log;
     this.startedAt = clock.now();
-    const atlas = (this.atlas = Atlas.plain(log.shards));
+    const atlas = (this.atlas = ShardMap.plain(log.shards));
     const known = new TextCache();
     const parts = { cluster, log, atlas, clock, random, metrics };
     this.metrics = metrics;
-    this.memory = new MemoryMark({
+    this.memory = new MemoryWatermark({
       ...parts,
       owners: () => this.owners,
       memory: options.memory,
       collect: options.collect ?? ((): void => {}),
       mark: options.limits.memoryHighWaterBytes,
     });
-    this.sessions = new Sessions(
+    this.sessions = new SessionRegistry(
       clock,
       options.graceMs,
       links !== undefined,
       (...gone) => this.seating.gone(...gone),
       metrics.sessionEvents,
     );
-    this.progress = new ProgressDesk(this.sessions, (mailbox) => this.ownerOf(mailbox), clock, metrics);
+    this.progress = new ProgressFanout(this.sessions, (mailbox) => this.ownerOf(mailbox), clock, metrics);
     this.ingress = new Ingress({
       ...parts,
       known,
@@ -170,7 +170,7 @@ export class Broker {
       level: () => cluster.level,
       checkDuplicates: (shard, entries, done) => this.duplicates.check(shard, entries, done),
       fullness: {
-        crammed: (shard, waiting) => this.occupancy.crammed(shard, waiting),
+        logFull: (shard, waiting) => this.occupancy.crammed(shard, waiting),
         full: (shard, mailbox) => this.occupancy.full(shard, mailbox),
         known: (shard, hashes, answer) => this.known.ask(shard, hashes, answer),
         closed: () => this.closed(),
@@ -179,10 +179,10 @@ export class Broker {
       },
     });
     this.intake = options.traces?.over(this.ingress) ?? this.ingress;
-    const tick = new Tick(clock, options.tickMs, options.tickDecisions);
-    const trials = new Trials(options.graceMs);
-    const turns = new Turns(clock, options.weightOf ?? (() => 1));
-    this.shards = new Shards({
+    const tick = new GroupCommitWindow(clock, options.tickMs, options.tickDecisions);
+    const trials = new PoisonDetector(options.graceMs);
+    const turns = new NamespaceScheduler(clock, options.weightOf ?? (() => 1));
+    this.shards = new ShardManager({
       ...parts,
       count: () => log.shards,
       make: (shard) => {
@@ -219,13 +219,13 @@ export class Broker {
       left: (owner) => this.left(owner),
       failed: (error) => this.fail(error),
     });
-    this.occupancy = new Occupancy({
+    this.occupancy = new CapacityTracker({
       ...parts,
       shards: this.shards,
       limits: options.limits,
       memory: this.memory,
     });
-    this.upkeeps = new Upkeeps({
+    this.upkeeps = new MaintenanceScheduler({
       ...parts,
       shards: this.shards,
       retention: options.retention,
@@ -233,7 +233,7 @@ export class Broker {
       everyMs: options.upkeepMs ?? UPKEEP_MS,
       turned: () => this.memory.look(),
     });
-    this.relay = new Relay({
+    this.relay = new RelayClient({
       ...parts,
       trials,
       shards: () => log.shards,
@@ -247,21 +247,21 @@ export class Broker {
           this.sessions.lose(id);
       },
     });
-    this.seating = new Seating(this.sessions, this.shards, this.relay, trials, clock);
+    this.seating = new Binder(this.sessions, this.shards, this.relay, trials, clock);
     const { logger } = options;
     this.layout = new LayoutFollower({ ...parts, logger, changed: () => this.layoutChanged() });
-    this.barrier = new Barrier(clock);
+    this.barrier = new TakeoverBarrier(clock);
     const { shards, sessions, progress, barrier } = this;
-    this.guests = new Guests({ clock, shards, sessions, progress, barrier });
+    this.guests = new RelayServer({ clock, shards, sessions, progress, barrier });
     this.links = links?.(this.relay, this.guests);
     this.router = new Router({ ...parts, peers: options.peers, shards });
     if (options.peers) {
       this.progress.join({
-        post: new ProgressPost(this.router, this.progress),
+        post: new ProgressRelay(this.router, this.progress),
         brokerOf: (mailbox) => cluster.claim(this.shardOf(mailbox))?.broker,
       });
     }
-    this.known = new KnownTasks(this.router, (shard) => shards.owner(shard));
+    this.known = new DuplicateCheck(this.router, (shard) => shards.owner(shard));
     this.duplicates = new DuplicateChecks(this.router, (shard) => shards.owner(shard));
     this.cancellations = new Cancellations(this.router, this);
   }
@@ -324,7 +324,7 @@ export class Broker {
   /** Adapts to new shards or placement rules. */
   private layoutChanged(): void {
     this.shards.review();
-    for (const session of this.sessions.values()) session.reseat();
+    for (const session of this.sessions.values()) session.rebind();
     // The others do this when they begin to deliver.
     for (const owner of this.owners) if (owner.informed) owner.mover.review();
     this.settleIn();
@@ -487,7 +487,7 @@ export class Broker {
     if (this.atlas.isPlain) return mailbox;
     const hash = new Uint32Array(4);
     taskHash(idKey(this.log.generation), mailbox, id, hash);
-    return this.atlas.laneOf(mailbox, hash[1]!);
+    return this.atlas.partitionOf(mailbox, hash[1]!);
   }
 
   /** The owner of a mailbox, if it is on this broker. */

@@ -1,5 +1,5 @@
 import type { Cluster } from '../cluster/cluster.ts';
-import type { Atlas } from '../core/placement/shard-map.ts';
+import type { ShardMap } from '../core/placement/shard-map.ts';
 import { samePools } from '../core/placement/pools.ts';
 import type { Log } from '../log/log.ts';
 import { backoff } from '../std/backoff.ts';
@@ -12,7 +12,7 @@ const RETRY = { initialMs: 100, maxMs: 5000 };
 export interface LayoutFollowerOptions {
   readonly cluster: Cluster;
   readonly log: Log;
-  readonly atlas: Atlas;
+  readonly atlas: ShardMap;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;

@@ -3,17 +3,17 @@ import type { Clock, Timer } from '../std/clock.ts';
 import type { ByteWriter } from '../wire/codec/bytes.ts';
 import { FULL_SHARE } from './ingress/capacity.ts';
 import type { Owner } from './owner/owner.ts';
-import type { Shards } from './shard-manager.ts';
-import type { Retention, Thrift } from './owner/compactor.ts';
-import { Upkeep } from './owner/compactor.ts';
+import type { ShardManager } from './shard-manager.ts';
+import type { Retention, CompactionPolicy } from './owner/compactor.ts';
+import { Compactor } from './owner/compactor.ts';
 
-/** Options of {@link Upkeeps}. */
+/** Options of {@link MaintenanceScheduler}. */
 export interface UpkeepsOptions {
   readonly log: Log;
   readonly clock: Clock;
-  readonly shards: Shards;
+  readonly shards: ShardManager;
   readonly retention: Retention;
-  readonly thrift: Partial<Thrift> | undefined;
+  readonly thrift: Partial<CompactionPolicy> | undefined;
   /** How often each shard has its turn, in milliseconds. */
   readonly everyMs: number;
   /** Called at every turn. */
@@ -24,9 +24,9 @@ export interface UpkeepsOptions {
  * Runs the upkeep of all shards that are served here, one at a time so that turns are short, and watches how full logs
  * are.
  */
-export class Upkeeps {
+export class MaintenanceScheduler {
   private readonly options: UpkeepsOptions;
-  private readonly upkeeps = new Map<Owner, Upkeep>();
+  private readonly upkeeps = new Map<Owner, Compactor>();
   private readonly buffers: ByteWriter[] = [];
   /** Shards whose tasks have had to wait for room. */
   private readonly starving = new Set<number>();
@@ -41,7 +41,7 @@ export class Upkeeps {
   /** Starts the upkeep of a shard. */
   add(owner: Owner): void {
     const { log, clock, retention, thrift } = this.options;
-    this.upkeeps.set(owner, new Upkeep(owner, log, clock, retention, thrift, this.buffers));
+    this.upkeeps.set(owner, new Compactor(owner, log, clock, retention, thrift, this.buffers));
   }
 
   /** Ends the upkeep of a shard, because another broker has it now. */

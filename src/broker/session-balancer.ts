@@ -1,9 +1,9 @@
 import type { Member } from '../cluster/cluster.ts';
-import type { Berth, Steering } from '../core/placement/session-affinity.ts';
-import { homeOf, overflow } from '../core/placement/session-affinity.ts';
+import type { BrokerLoad, AffinityMode } from '../core/placement/session-affinity.ts';
+import { preferredBroker, overflow } from '../core/placement/session-affinity.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Broker } from './broker.ts';
-import type { EdgeSession } from './sessions/registry.ts';
+import type { LocalSession } from './sessions/registry.ts';
 
 /** The share of the sessions to be moved that is asked at a time, so that they don't all reconnect at once. */
 const SHARE = 0.1;
@@ -15,19 +15,19 @@ const SETTLED_MS = 2_000;
 const TASKS = 1000;
 const REASON = 'another broker serves this session better';
 
-/** Options of {@link Helm}. */
+/** Options of {@link SessionBalancer}. */
 export interface HelmOptions {
   readonly broker: Broker;
   readonly clock: Clock;
   readonly random: Random;
-  readonly mode: Steering;
+  readonly mode: AffinityMode;
 }
 
 /**
  * Sends sessions to the brokers that serve them best: the owner of most of what they are attached to and publish to, or
  * one that has less to do. This only affects speed, because everything works through any broker.
  */
-export class Helm {
+export class SessionBalancer {
   private readonly options: HelmOptions;
   private readonly asked = new Map<string, number>();
 
@@ -54,12 +54,15 @@ export class Helm {
   }
 
   /** Asks sessions to go whose home is elsewhere. Returns those that have no home. */
-  private sendHome(sessions: readonly EdgeSession[], addresses: ReadonlyMap<string, string>): EdgeSession[] {
-    const homeless: EdgeSession[] = [];
-    const away: [EdgeSession, string][] = [];
+  private sendHome(
+    sessions: readonly LocalSession[],
+    addresses: ReadonlyMap<string, string>,
+  ): LocalSession[] {
+    const homeless: LocalSession[] = [];
+    const away: [LocalSession, string][] = [];
     for (const session of sessions) {
       const ties = this.tiesOf(session);
-      const address = addresses.get(homeOf(this.options.broker.id, ties) ?? '');
+      const address = addresses.get(preferredBroker(this.options.broker.id, ties) ?? '');
       if (address !== undefined) away.push([session, address]);
       else if (ties.size === 0) homeless.push(session);
     }
@@ -68,7 +71,7 @@ export class Helm {
   }
 
   /** Asks some sessions to go to a broker that has less to do. */
-  private level(sessions: readonly EdgeSession[], addresses: ReadonlyMap<string, string>): void {
+  private level(sessions: readonly LocalSession[], addresses: ReadonlyMap<string, string>): void {
     const { broker, random, mode } = this.options;
     const others = broker.others().filter(({ id }) => addresses.has(id));
     const excess = overflow(
@@ -83,7 +86,7 @@ export class Helm {
     for (const session of sessions.slice(from, from + count)) this.ask(session, address);
   }
 
-  private berth(id: string): Berth {
+  private berth(id: string): BrokerLoad {
     const { broker } = this.options;
     const vitals = broker.cluster.vitals(id);
     const sessions = id === broker.id ? broker.sessions.size : (vitals?.sessions ?? 0);
@@ -91,7 +94,7 @@ export class Helm {
   }
 
   /** How much ties the session to each broker: its attachments, and the tasks that it has sent and received lately. */
-  private tiesOf(session: EdgeSession): Map<string, number> {
+  private tiesOf(session: LocalSession): Map<string, number> {
     const { cluster } = this.options.broker;
     const ties = new Map<string, number>();
     const add = (shard: number, weight: number): void => {
@@ -105,7 +108,7 @@ export class Helm {
     return ties;
   }
 
-  private ask(session: EdgeSession, address: string): void {
+  private ask(session: LocalSession, address: string): void {
     this.asked.set(session.session, this.options.clock.now());
     session.goAway(REASON, 0, false, address);
   }

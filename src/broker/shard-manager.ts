@@ -7,13 +7,13 @@ import type { Owner } from './owner/owner.ts';
 /** When a shard was lost that is still assigned to this broker, it is taken again after this time, in milliseconds. */
 const AGAIN_MS = 500;
 
-/** Options of {@link Shards}. */
+/** Options of {@link ShardManager}. */
 export interface ShardsOptions {
   readonly cluster: Cluster;
   readonly clock: Clock;
   /** The number of shards, which may grow. */
   readonly count: () => number;
-  /** Creates an owner that does not run yet. If it ends by itself, it must call {@link Shards.lost}. */
+  /** Creates an owner that does not run yet. If it ends by itself, it must call {@link ShardManager.lost}. */
   readonly make: (shard: number) => Owner;
   /** The owner serves from now on. It delivers when it is told to. */
   readonly served: (owner: Owner) => void;
@@ -37,7 +37,7 @@ interface Holding {
  * Before it takes a shard, it follows the shard's log while the former owner still serves. So nobody serves the shard
  * only for the time of two appends.
  */
-export class Shards {
+export class ShardManager {
   /** The owners that serve, ordered by shard. */
   owners: readonly Owner[] = [];
   private readonly options: ShardsOptions;

@@ -12,7 +12,7 @@ import type { Logger } from '../std/logger.ts';
 import { silent } from '../std/logger.ts';
 import { pemIn, textIn } from '../std/text.ts';
 import type { Target } from './caller.ts';
-import type { Breaker } from './bench/fault-proxy.ts';
+import type { FaultProxy } from './bench/fault-proxy.ts';
 import { Caller } from './caller.ts';
 import { createLogger } from '../server/logger.ts';
 import { Output, warn } from './output.ts';
@@ -116,10 +116,10 @@ export class Cli {
   }
 
   /** Starts a proxy to the broker that can break connections. */
-  async breaker(command: Command): Promise<Breaker> {
+  async breaker(command: Command): Promise<FaultProxy> {
     this.singleAddress(command, '--kill-connection-every');
     const { host, port } = this.load(command, {}, CLIENT).config.client;
-    const { Breaker: Loaded } = await import('./bench/fault-proxy.ts');
+    const { FaultProxy: Loaded } = await import('./bench/fault-proxy.ts');
     return Loaded.start(host, port);
   }
 

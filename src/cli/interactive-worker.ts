@@ -6,7 +6,7 @@ import { note, warn } from './output.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Somebody at the terminal who does tasks by hand: sees each payload, and types the result. */
-export class Person implements Disposable {
+export class InteractiveWorker implements Disposable {
   private readonly terminal: Terminal;
   private readonly decoder = new LineDecoder();
   /** Set while a prompt is open. Lines typed at other times are dropped, so that they answer no unseen task. */

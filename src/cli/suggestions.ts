@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { BROADCAST, capabilityMailbox, livingMailbox } from '../core/mailbox-name.ts';
+import { BROADCAST, capabilityMailbox, sourceMailbox } from '../core/mailbox-name.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import type { TaskQuery } from '../client/index.ts';
 import type { Caller } from './caller.ts';
@@ -14,7 +14,7 @@ type Calls = Pick<Caller, 'call'>;
  * A hint for people who send a task to the agent `shout`, which has no workers, although `type:shout` has some. Empty
  * if there is nothing to say, or the caller may not see mailboxes.
  */
-export async function whatWasMeant(broker: Calls, mailbox: string): Promise<string> {
+export async function suggestMailbox(broker: Calls, mailbox: string): Promise<string> {
   if (mailbox.includes(':') || mailbox === BROADCAST) return '';
   const capability = capabilityMailbox(mailbox);
   try {
@@ -34,7 +34,7 @@ export async function hintAtCapability(
   broker: Caller,
   query: TaskQuery,
 ): Promise<void> {
-  const agent = livingMailbox(query.mailbox ?? ':');
+  const agent = sourceMailbox(query.mailbox ?? ':');
   if (agent.includes(':') || cli.output(command).json) return;
   const capability = capabilityMailbox(agent);
   try {

@@ -1,6 +1,6 @@
 import type { Broker } from '../broker/broker.ts';
-import { Decided } from '../broker/owner/uncommitted.ts';
-import { packed } from '../broker/ingress/import-export.ts';
+import { PendingTransition } from '../broker/owner/uncommitted.ts';
+import { exportTask } from '../broker/ingress/import-export.ts';
 import type { Owner } from '../broker/owner/owner.ts';
 import { Kind, NONE, State } from '../core/shard/task-table.ts';
 import type { Clock } from '../std/clock.ts';
@@ -88,7 +88,7 @@ export class Transfer {
     const { state, decisions } = owner;
     const { tasks } = state;
     const free = (slot: number): boolean =>
-      tasks.state[slot] !== State.leased && decisions.decided[slot] === Decided.nothing;
+      tasks.state[slot] !== State.leased && decisions.decided[slot] === PendingTransition.nothing;
     const orders = Float64Array.from(
       [...tasks.slots()].filter((slot) => this.isMeant(owner, slot)),
       (slot) => tasks.order[slot]!,
@@ -109,7 +109,7 @@ export class Transfer {
         slot,
         order,
         tag: tasks.tag[slot]!,
-        task: packed(state, slot, this.broker.log.generation),
+        task: exportTask(state, slot, this.broker.log.generation),
       });
       bytes += length;
     }
@@ -125,7 +125,7 @@ export class Transfer {
         this.staying.add(`${owner.shard}/${order}`);
         continue;
       }
-      if (owner.state.find(order, tag, slot) === slot) owner.endings.emigrate(slot, this.clock.now());
+      if (owner.state.find(order, tag, slot) === slot) owner.endings.markExported(slot, this.clock.now());
       if (task.content.case === 'result') this.arrived.results++;
       else if (task.deadReason !== '') this.arrived.deadLetters++;
       else this.arrived.tasks++;

@@ -4,7 +4,7 @@ import type { Clock, Timer } from '../std/clock.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from './cli.ts';
 import { sentenceOf } from './commands/task-why.ts';
-import { whatWasMeant } from './suggestions.ts';
+import { suggestMailbox } from './suggestions.ts';
 import { printable } from './output.ts';
 import type { Screen } from './terminal.ts';
 import { colorsOf } from './terminal.ts';
@@ -52,7 +52,7 @@ export class Watch implements Disposable {
       if (task && wait && cause !== this.told && !this.over) {
         this.told = cause;
         this.tell(sentenceOf(new TaskInfo(task), wait, this.clock.now()));
-        const meant = await whatWasMeant(this.hub, mailbox);
+        const meant = await suggestMailbox(this.hub, mailbox);
         if (meant !== '') this.tell(meant);
       }
     } catch {

@@ -7,7 +7,7 @@ import { errorOfRefusal } from '../wire/native/status.ts';
 import type { Receiver } from './delivery.ts';
 import { mayPass } from './failures.ts';
 import type { Logger } from './logger.ts';
-import type { Outbox } from './send-buffer.ts';
+import type { SendBuffer } from './send-buffer.ts';
 
 const RETRY_MS = 1_000;
 /** How often to see whether a policy allows an attachment again. */
@@ -48,13 +48,13 @@ interface State extends Attachment {
  * session.
  */
 export class Attachments {
-  private readonly outbox: Outbox;
+  private readonly outbox: SendBuffer;
   private readonly clock: Clock;
   private readonly logger: Logger;
   private readonly states = new Map<number, State>();
   private last = 0;
 
-  constructor(outbox: Outbox, clock: Clock, logger: Logger) {
+  constructor(outbox: SendBuffer, clock: Clock, logger: Logger) {
     this.outbox = outbox;
     this.clock = clock;
     this.logger = logger;

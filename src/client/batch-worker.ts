@@ -10,7 +10,7 @@ import { failureOf } from './handler-error.ts';
 import type { Logger } from './logger.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
-import { within } from './timeout.ts';
+import { withTimeout } from './timeout.ts';
 
 const GRACE_MS = 30_000;
 
@@ -106,7 +106,7 @@ export class BatchWorker implements Receiver {
     this.closing = true;
     if (this.attachment !== undefined) this.session.attachments.detach(this.attachment);
     this.releaseQueue();
-    await within(this.clock, graceMs, Promise.all(this.running));
+    await withTimeout(this.clock, graceMs, Promise.all(this.running));
     await this.session.settler.whenAcknowledged();
     this.end.resolve();
   }

@@ -9,7 +9,7 @@ import { errorOfRefusal } from '../wire/native/status.ts';
 import { mayPass } from './failures.ts';
 import type { Cancellation } from './messages.ts';
 import { cancellationOf } from './messages.ts';
-import type { Outbox } from './send-buffer.ts';
+import type { SendBuffer } from './send-buffer.ts';
 
 const RETRY = { initialMs: 100, maxMs: 5_000 };
 
@@ -25,13 +25,13 @@ interface Call {
 
 /** Cancellations that wait for an answer. They are sent again on each new connection. */
 export class CancelCalls {
-  private readonly outbox: Outbox;
+  private readonly outbox: SendBuffer;
   private readonly clock: Clock;
   private readonly random: Random;
   private readonly calls = new Map<bigint, Call>();
   private last = 0n;
 
-  constructor(outbox: Outbox, clock: Clock, random: Random) {
+  constructor(outbox: SendBuffer, clock: Clock, random: Random) {
     this.outbox = outbox;
     this.clock = clock;
     this.random = random;

@@ -5,7 +5,7 @@ import { withoutBroker } from '../core/placement/pools.ts';
 import { BROADCAST, parseMailbox } from '../core/mailbox-name.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
-import { RecentKeys } from '../std/collections/bounded-cache.ts';
+import { BoundedCache } from '../std/collections/bounded-cache.ts';
 import type { Progress } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { BatchHandler } from './batch-worker.ts';
@@ -28,10 +28,10 @@ import type { PublishOptions, RequestOptions } from './request.ts';
 import { aborted, NAMELESS, Request } from './request.ts';
 import { TaskPoller } from './task-poller.ts';
 import type { ClientTraces } from './traces.ts';
-import { Turns } from './semaphore.ts';
+import { Semaphore } from './semaphore.ts';
 import type { TaskEvent } from './watcher.ts';
 import { Watcher } from './watcher.ts';
-import { within } from './timeout.ts';
+import { withTimeout } from './timeout.ts';
 import type { Handler, Worker, WorkOptions } from './worker.ts';
 import { sizesOf, TaskWorker, WORK } from './worker.ts';
 
@@ -94,15 +94,15 @@ export class Hub implements AsyncDisposable {
   private prefix: string;
   private published = 0;
   /** The last task ids that the program has chosen itself. */
-  private readonly named = new RecentKeys<true>(NAMED);
+  private readonly named = new BoundedCache<true>(NAMED);
   /** Requests that were given up and whose results have not yet arrived and been dropped. */
   private readonly givenUp = new Set<Promise<void>>();
   private readonly requests = new Set<Request>();
-  private readonly looks = new Turns(LOOKING);
+  private readonly looks = new Semaphore(LOOKING);
   private readonly poller: TaskPoller;
   private asking = 0;
   /** Mailboxes that are known to have had nobody. */
-  private readonly told = new RecentKeys<true>(TOLD);
+  private readonly told = new BoundedCache<true>(TOLD);
   private closing: Promise<void> | undefined;
 
   constructor(transport: Transport, options: HubOptions) {
@@ -422,12 +422,12 @@ export class Hub implements AsyncDisposable {
     const { publisher, settler, state } = this.session;
     if (state !== 'closed') {
       const workers = [...this.workers].map((worker) => worker.close({ graceMs }));
-      const givenUp = within(clock, Math.min(graceMs, GIVEN_UP_MS), Promise.all(this.givenUp));
+      const givenUp = withTimeout(clock, Math.min(graceMs, GIVEN_UP_MS), Promise.all(this.givenUp));
       // The last handlers may publish, too.
       const done = Promise.all([...workers, givenUp]).then(() =>
         Promise.all([publisher.whenIdle(), settler.whenAcknowledged()]),
       );
-      await within(clock, graceMs, done);
+      await withTimeout(clock, graceMs, done);
     }
     await this.session.close();
   }
@@ -449,7 +449,7 @@ export class Hub implements AsyncDisposable {
     this.asking++;
     let found: TaskInfo | undefined;
     const asked = this.getTask({ mailbox, id }).then((task) => (found = task));
-    await within(
+    await withTimeout(
       this.options.clock,
       ASKING_MS,
       asked.catch(() => {}),

@@ -4,7 +4,7 @@ import { ChurnMap } from '../std/collections/churn-map.ts';
 import { backoff } from '../std/backoff.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
-import { RecentKeys } from '../std/collections/bounded-cache.ts';
+import { BoundedCache } from '../std/collections/bounded-cache.ts';
 import { ResultSchema } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Attachment } from './attachments.ts';
 import { Channel } from './channel.ts';
@@ -56,7 +56,7 @@ export class Inbox implements Receiver {
   private readonly isOwn: (taskId: string) => boolean;
   private readonly expected = new ChurnMap<string, readonly Expectation[]>();
   /** Requests that were answered or given up, by key. */
-  private readonly settled = new RecentKeys<Settled>(REMEMBERED);
+  private readonly settled = new BoundedCache<Settled>(REMEMBERED);
   private readonly waiting: { readonly delivery: Delivery; readonly result: TaskResult }[] = [];
   private readonly given = new ChurnMap<TaskResult, Delivery>();
   private readonly resultReaders = new Set<Channel<TaskResult>>();

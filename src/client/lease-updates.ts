@@ -4,7 +4,7 @@ import { name, span } from './checks.ts';
 import type { Delivery } from './delivery.ts';
 import type { Logger } from './logger.ts';
 import { encodePayload } from './payload.ts';
-import type { Outbox } from './send-buffer.ts';
+import type { SendBuffer } from './send-buffer.ts';
 
 interface Update {
   readonly percent: number;
@@ -17,8 +17,8 @@ interface Update {
  * Messages about tasks that are being worked on: progress reports, of which only the latest per turn is sent, and
  * extensions.
  */
-export class Notes {
-  private readonly outbox: Outbox;
+export class LeaseUpdates {
+  private readonly outbox: SendBuffer;
   private readonly logger: Logger;
   private readonly updates = new ChurnMap<Delivery, Update>();
   private readonly extensions = new ChurnMap<Delivery, number>();
@@ -26,7 +26,7 @@ export class Notes {
   /** The largest report, in bytes. */
   taskBytes = Infinity;
 
-  constructor(outbox: Outbox, logger: Logger) {
+  constructor(outbox: SendBuffer, logger: Logger) {
     this.outbox = outbox;
     this.logger = logger;
   }

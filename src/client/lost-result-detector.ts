@@ -17,7 +17,7 @@ const ENDED = new Set<TaskState>(['succeeded', 'failed', 'cancelled', 'expired',
  * If the id is unique, that is when no broker knows the task. Otherwise the task may also have ended for an earlier
  * request with the same id, which got the result.
  */
-export class EndWatch {
+export class LostResultDetector {
   private readonly clock: Clock;
   private readonly isUnique: boolean;
   private readonly ask: () => Promise<TaskInfo | undefined>;

@@ -8,7 +8,7 @@ import { errorOfRefusal } from '../wire/native/status.ts';
 import { mayPass } from './failures.ts';
 import type { Durability, OutgoingTask } from './messages.ts';
 import { durabilityName } from './messages.ts';
-import type { Outbox } from './send-buffer.ts';
+import type { SendBuffer } from './send-buffer.ts';
 import { Stopwatch } from './stopwatch.ts';
 
 const SWEEP_MS = 500;
@@ -96,7 +96,7 @@ type Outcome = { -readonly [Key in keyof PublishOutcome]: PublishOutcome[Key] };
  * twice.
  */
 export class Publisher {
-  private readonly outbox: Outbox;
+  private readonly outbox: SendBuffer;
   private readonly clock: Clock;
   /** What all times to give up refer to. Read with each sweep. */
   private readonly stopwatch: Stopwatch;
@@ -122,7 +122,7 @@ export class Publisher {
   /** The most tasks in one batch. */
   batchTasks = 1000;
 
-  constructor(outbox: Outbox, clock: Clock, random: Random, limits: PublisherLimits) {
+  constructor(outbox: SendBuffer, clock: Clock, random: Random, limits: PublisherLimits) {
     this.outbox = outbox;
     this.clock = clock;
     this.stopwatch = new Stopwatch(clock);

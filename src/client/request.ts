@@ -8,8 +8,8 @@ import type { Logger } from './logger.ts';
 import type { Cancellation, Durability, OutgoingTask, TaskProgress, TaskResult } from './messages.ts';
 import type { Retry, TaskHandle } from './publisher.ts';
 import type { TaskPoller } from './task-poller.ts';
-import type { Turns } from './semaphore.ts';
-import { EndWatch } from './lost-result-detector.ts';
+import type { Semaphore } from './semaphore.ts';
+import { LostResultDetector } from './lost-result-detector.ts';
 
 /** Begins the names of requesters that have none. */
 export const NAMELESS = 'client-';
@@ -42,7 +42,7 @@ export interface RequestParts {
   /** Publishes the task, again and again for as long as `retry` allows it. */
   readonly publish: (retry: Retry) => Promise<TaskHandle>;
   readonly cancel: (why: string) => Promise<Cancellation>;
-  readonly looks: Turns;
+  readonly looks: Semaphore;
   readonly poller: TaskPoller;
   readonly look: (includeResult: boolean) => Promise<TaskInfo | undefined>;
   /** Why nobody works on the task, as the end of a sentence; '' if somebody does, or if it is not known. */
@@ -58,7 +58,7 @@ export class Request {
   private readonly parts: RequestParts;
   private readonly answer = Promise.withResolvers<TaskResult>();
   private readonly expectation: Expectation;
-  private readonly watch: EndWatch;
+  private readonly watch: LostResultDetector;
   private readonly published: Promise<TaskHandle>;
   private readonly onProgress: (progress: TaskProgress) => void;
   private polling: Timer | undefined;
@@ -84,7 +84,7 @@ export class Request {
     this.onProgress = guarded(logger, 'onProgress', options.onProgress ?? (() => {}));
     const { resolve, reject } = this.answer;
     this.expectation = { resolve, reject, onProgress: (progress) => this.pushed(progress) };
-    this.watch = new EndWatch(
+    this.watch = new LostResultDetector(
       clock,
       isUnique,
       () => this.look(),

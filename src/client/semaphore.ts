@@ -1,5 +1,5 @@
 /** Runs calls in the order in which they come, but only so many at a time. */
-export class Turns {
+export class Semaphore {
   private free: number;
   private readonly waiting: (() => void)[] = [];
 

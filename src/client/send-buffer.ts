@@ -18,7 +18,7 @@ const FRAME_END = Buffer.alloc(0);
  *
  * Without a connection nothing is kept: whoever needs an answer sends the message again on the next one.
  */
-export class Outbox {
+export class SendBuffer {
   private readonly clock: Clock;
   private readonly speak: () => void;
   private link: Link | undefined;

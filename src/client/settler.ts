@@ -12,8 +12,8 @@ import type { Delivery, Leases } from './delivery.ts';
 import { mayPass } from './failures.ts';
 import type { Failure } from './handler-error.ts';
 import type { Logger } from './logger.ts';
-import type { Notes } from './lease-updates.ts';
-import type { Outbox } from './send-buffer.ts';
+import type { LeaseUpdates } from './lease-updates.ts';
+import type { SendBuffer } from './send-buffer.ts';
 
 const RETRY_MS = 200;
 
@@ -35,9 +35,9 @@ interface Waiting {
  * has acknowledged it, and sent again on each new connection.
  */
 export class Settler {
-  private readonly outbox: Outbox;
+  private readonly outbox: SendBuffer;
   private readonly leases: Leases;
-  private readonly notes: Notes;
+  private readonly notes: LeaseUpdates;
   private readonly clock: Clock;
   private readonly logger: Logger;
   private readonly writer = new SettleWriter();
@@ -53,7 +53,7 @@ export class Settler {
   /** The largest result, in bytes. */
   taskBytes = Infinity;
 
-  constructor(outbox: Outbox, leases: Leases, notes: Notes, clock: Clock, logger: Logger) {
+  constructor(outbox: SendBuffer, leases: Leases, notes: LeaseUpdates, clock: Clock, logger: Logger) {
     this.outbox = outbox;
     this.leases = leases;
     this.notes = notes;

@@ -14,7 +14,7 @@ import { Prefetch } from './prefetch.ts';
 import type { Session } from './session.ts';
 import { StartGate } from './start-gate.ts';
 import type { ClientTraces, Processing } from './traces.ts';
-import { within } from './timeout.ts';
+import { withTimeout } from './timeout.ts';
 
 /** What a handler can do while it works on a task. */
 export interface TaskContext {
@@ -228,7 +228,7 @@ export class TaskWorker implements Worker, Receiver {
     if (this.attachment !== undefined) this.session.attachments.detach(this.attachment);
     for (const delivery of this.queue.splice(0)) this.session.settler.released(delivery);
     if (this.jobs.size > 0)
-      await within(this.clock, graceMs, new Promise<void>((resolve) => (this.finished = resolve)));
+      await withTimeout(this.clock, graceMs, new Promise<void>((resolve) => (this.finished = resolve)));
     const late = this.heldJobs();
     this.abortAll(new HubError('cancelled', 'the worker is closing'));
     for (const delivery of late) this.session.settler.released(delivery);

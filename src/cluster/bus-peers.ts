@@ -4,7 +4,7 @@ import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { decodeAnswer, decodeQuestion, encodeAnswer, encodeQuestion } from '../wire/peer/peer-message.ts';
 import type { Bus, Heard } from './bus.ts';
-import type { Answerer, Peers } from './peers.ts';
+import type { RpcHandler, Peers } from './peers.ts';
 
 /** Largest request or answer; the rest of the 8 MiB is for the header. */
 const MAX_BYTES = 8 * 1024 * 1024 - 4096;
@@ -28,7 +28,7 @@ interface Asked {
 /** Questions between brokers over a {@link Bus}, one message each way. If one is lost, the question times out. */
 export class BusPeers implements Peers {
   private readonly options: BusPeersOptions;
-  private readonly answerers = new Map<string, Answerer>();
+  private readonly answerers = new Map<string, RpcHandler>();
   private readonly asked = new ChurnMap<number, Asked>();
   private readonly heard: readonly Heard[];
   /** Identifies this start of the process, so that answers to a former one are ignored. */
@@ -47,7 +47,7 @@ export class BusPeers implements Peers {
     ];
   }
 
-  answer(question: string, answerer: Answerer): void {
+  answer(question: string, answerer: RpcHandler): void {
     this.answerers.set(question, answerer);
   }
 

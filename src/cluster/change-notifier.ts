@@ -3,7 +3,7 @@ import type { HubError } from '../std/errors.ts';
 import type { ClusterListener } from './cluster.ts';
 
 /** Tells a listener about changes, in a later turn of the event loop. Repeated changes are reported once. */
-export class Notices {
+export class ChangeNotifier {
   private readonly clock: Clock;
   private listener: ClusterListener | undefined;
   private assignment = false;

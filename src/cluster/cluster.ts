@@ -21,7 +21,7 @@ export interface Member {
 }
 
 /** What a broker reports in each pulse, besides the shards that it serves. */
-export interface Vitals {
+export interface LoadReport {
   /** 0 idle to 1 full, see `core/load.ts`. */
   readonly loadScore: number;
   readonly agents: number;
@@ -107,7 +107,7 @@ export interface Cluster {
    */
   heardSince(): number;
   /** The latest report of a live broker; `undefined` if there is none yet. */
-  vitals(broker: string): Vitals | undefined;
+  vitals(broker: string): LoadReport | undefined;
   /** The pools and the placement rules, as far as this broker knows; `undefined`: one pool and no rules. */
   layout(): Layout | undefined;
   /**

@@ -2,15 +2,15 @@ import type { Assignment } from '../core/placement/assignment.ts';
 import { assignPools, sameAssignment } from '../core/placement/assignment.ts';
 import type { Logger } from '../std/logger.ts';
 import type { Member } from './cluster.ts';
-import type { Documents } from './metadata-cache.ts';
+import type { MetadataCache } from './metadata-cache.ts';
 import { memberKey } from './metadata-cache.ts';
 import type { Store } from './store.ts';
 
-/** Options of a {@link Proposer}. */
+/** Options of a {@link Coordinator}. */
 export interface ProposerOptions {
   readonly self: string;
   readonly store: Store;
-  readonly documents: Documents;
+  readonly documents: MetadataCache;
   readonly logger: Logger;
   readonly isLive: (broker: string) => boolean;
 }
@@ -20,7 +20,7 @@ export interface ProposerOptions {
  * records the feature level that all of them speak. Only the broker that has been live for longest does this. If two believe that they
  * are the one, compare-and-set lets only one of them write.
  */
-export class Proposer {
+export class Coordinator {
   private readonly options: ProposerOptions;
   private readonly removing = new Set<string>();
   private proposing = false;

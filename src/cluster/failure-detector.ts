@@ -3,10 +3,10 @@ import { outranks } from '../core/shard/state.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import type { Pulse } from '../wire/documents/cluster-documents.ts';
+import type { Heartbeat } from '../wire/documents/cluster-documents.ts';
 import { readPulse, writePulse } from '../wire/documents/cluster-documents.ts';
 import type { Bus, Heard } from './bus.ts';
-import type { Claim, Vitals } from './cluster.ts';
+import type { Claim, LoadReport } from './cluster.ts';
 
 /** The {@link Bus} subject of all pulses. */
 const PULSE = 'pulse';
@@ -19,7 +19,7 @@ const SENT = 64;
 /** How long dead brokers are remembered, so that a late pulse does not revive them. */
 const FORGET_MS = 600_000;
 
-/** Options of {@link Pulses}. */
+/** Options of {@link FailureDetector}. */
 export interface PulsesOptions {
   readonly self: string;
   readonly bus: Bus;
@@ -30,7 +30,7 @@ export interface PulsesOptions {
   /** Silence after which a broker counts as dead, in milliseconds. */
   readonly deadAfterMs: number;
   /** What this broker reports in each pulse. */
-  readonly vitals: () => Vitals;
+  readonly vitals: () => LoadReport;
   /** Called when the shard has another best claim, or none. */
   readonly claimChanged: (shard: number) => void;
   /** Called when a broker has become live or dead. */
@@ -46,7 +46,7 @@ interface Peer {
   /** Number of the last pulse; 0: none yet. */
   n: number;
   claims: ReadonlyMap<number, Epoch>;
-  vitals: Vitals | undefined;
+  vitals: LoadReport | undefined;
 }
 
 /**
@@ -55,7 +55,7 @@ interface Peer {
  * A broker that does not hear its own pulses does not judge others: it may be cut off, or have slept. When it hears
  * itself again, all others get the full time to be heard.
  */
-export class Pulses {
+export class FailureDetector {
   private readonly options: PulsesOptions;
   private readonly peers = new Map<string, Peer>();
   private readonly own = new Map<number, Epoch>();
@@ -114,7 +114,7 @@ export class Pulses {
     return this.peers.get(broker)?.live === true;
   }
 
-  vitals(broker: string): Vitals | undefined {
+  vitals(broker: string): LoadReport | undefined {
     const peer = this.peers.get(broker);
     return peer?.live === true ? peer.vitals : undefined;
   }
@@ -189,7 +189,7 @@ export class Pulses {
   private hear(bytes: Buffer): void {
     const { self, clock, logger } = this.options;
     if (this.stopped) return;
-    let pulse: Pulse;
+    let pulse: Heartbeat;
     try {
       pulse = readPulse(bytes);
     } catch (error) {
@@ -201,7 +201,7 @@ export class Pulses {
     else this.hearOther(pulse, now);
   }
 
-  private hearSelf({ n, vitals }: Pulse, now: number): void {
+  private hearSelf({ n, vitals }: Heartbeat, now: number): void {
     this.confirm(n, now);
     this.peers.get(this.options.self)!.vitals = vitals;
     const deaf = !this.inTime(now - this.ownHeardAt);
@@ -220,7 +220,7 @@ export class Pulses {
     this.confirmedAt = at;
   }
 
-  private hearOther({ id, n, leaving, claims, vitals }: Pulse, now: number): void {
+  private hearOther({ id, n, leaving, claims, vitals }: Heartbeat, now: number): void {
     let peer = this.peers.get(id);
     if (peer === undefined) {
       peer = { id, live: false, heardAt: now, n: 0, claims: new Map(), vitals: undefined };

@@ -4,8 +4,8 @@ import type { Logger } from '../std/logger.ts';
 import type { Want } from '../wire/documents/cluster-documents.ts';
 import { readWant, writeWant } from '../wire/documents/cluster-documents.ts';
 import type { Bus, Heard } from './bus.ts';
-import type { Documents } from './metadata-cache.ts';
-import type { Pulses } from './failure-detector.ts';
+import type { MetadataCache } from './metadata-cache.ts';
+import type { FailureDetector } from './failure-detector.ts';
 
 /**
  * Pause between two requests to the broker that serves a shard, and between two reads of the assignment, in
@@ -19,8 +19,8 @@ export interface HandoverOptions {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly documents: Documents;
-  readonly pulses: Pulses;
+  readonly documents: MetadataCache;
+  readonly pulses: FailureDetector;
   readonly wanted: (shard: number, by: string) => void;
 }
 

@@ -7,13 +7,13 @@ import { HubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { writeMember } from '../wire/documents/cluster-documents.ts';
 import type { Bus } from './bus.ts';
-import type { Assigned, Claim, Cluster, ClusterListener, Member, Vitals } from './cluster.ts';
-import { Documents, memberKey } from './metadata-cache.ts';
+import type { Assigned, Claim, Cluster, ClusterListener, Member, LoadReport } from './cluster.ts';
+import { MetadataCache, memberKey } from './metadata-cache.ts';
 import { Handover } from './handover.ts';
-import { Notices } from './change-notifier.ts';
+import { ChangeNotifier } from './change-notifier.ts';
 import { Pins } from './pins.ts';
-import { Proposer } from './coordinator.ts';
-import { Pulses } from './failure-detector.ts';
+import { Coordinator } from './coordinator.ts';
+import { FailureDetector } from './failure-detector.ts';
 import { Registration } from './registration.ts';
 import type { Store } from './store.ts';
 
@@ -33,7 +33,7 @@ export interface MembershipOptions {
   /** Shards of that pool, if this is its first broker. Default: as many as the default pool has. */
   readonly poolShards?: number;
   /** What this broker reports in each pulse. */
-  readonly vitals: () => Vitals;
+  readonly vitals: () => LoadReport;
   /** Interval between pulses, in milliseconds. Default: 500. */
   readonly pulseMs?: number;
   /** Silence after which a broker counts as dead, in milliseconds; at least three pulses. Default: 1750. */
@@ -52,13 +52,13 @@ export class Membership implements Cluster {
   private readonly options: MembershipOptions;
   private readonly clock: Clock;
   private readonly pulseMs: number;
-  private readonly pulses: Pulses;
-  private readonly documents: Documents;
+  private readonly pulses: FailureDetector;
+  private readonly documents: MetadataCache;
   private readonly registration: Registration;
-  private readonly proposer: Proposer;
+  private readonly proposer: Coordinator;
   private readonly handover: Handover;
   private readonly pins: Pins;
-  private readonly notices: Notices;
+  private readonly notices: ChangeNotifier;
   private readonly joinedAt: number;
   private readonly pool: string;
   private adding = false;
@@ -95,8 +95,8 @@ export class Membership implements Cluster {
     this.pulseMs = pulseMs;
     this.joinedAt = Math.round(clock.now());
     this.complainedAt = this.joinedAt;
-    this.notices = new Notices(clock);
-    this.pulses = new Pulses({
+    this.notices = new ChangeNotifier(clock);
+    this.pulses = new FailureDetector({
       self: this.self,
       bus,
       clock,
@@ -111,7 +111,7 @@ export class Membership implements Cluster {
       lifeChanged: () => this.membersChanged(),
       hearingAgain: () => this.look(),
     });
-    this.documents = new Documents(store, logger, shards, {
+    this.documents = new MetadataCache(store, logger, shards, {
       memberChanged: (broker, stored) => {
         if (broker === this.self) this.registration.seen(stored);
         else if (stored) this.pulses.expect(broker);
@@ -136,7 +136,7 @@ export class Membership implements Cluster {
     });
     const { self, documents, pulses } = this;
     const isLive = (broker: string): boolean => pulses.isLive(broker);
-    this.proposer = new Proposer({ self, store, documents, logger, isLive });
+    this.proposer = new Coordinator({ self, store, documents, logger, isLive });
     this.handover = new Handover({
       self,
       bus,
@@ -170,7 +170,7 @@ export class Membership implements Cluster {
     return this.pulses.heardSince;
   }
 
-  vitals(broker: string): Vitals | undefined {
+  vitals(broker: string): LoadReport | undefined {
     return this.pulses.vitals(broker);
   }
 

@@ -31,7 +31,7 @@ export function memberKey(broker: string): string {
   return `${MEMBER}${broker}`;
 }
 
-/** Receives changes of {@link Documents}. */
+/** Receives changes of {@link MetadataCache}. */
 export interface DocumentsListener {
   /** The document of a broker was added, changed or removed. */
   memberChanged(broker: string, stored: Stored | undefined): void;
@@ -45,7 +45,7 @@ export interface DocumentsListener {
 /**
  * The contents of the store, as far as this broker knows them: the members, the assignment, the layout and the level.
  */
-export class Documents {
+export class MetadataCache {
   readonly members = new Map<string, { readonly member: Member; readonly revision: number }>();
   assignment: Assignment = UNASSIGNED;
   /** Revision of the assignment; 0 if there is none. */

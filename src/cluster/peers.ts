@@ -1,7 +1,7 @@
 import type { HubError } from '../std/errors.ts';
 
 /** Answers a question of another broker, by calling `answer` once. */
-export type Answerer = (
+export type RpcHandler = (
   request: Buffer,
   answer: (error: HubError | undefined, response: Uint8Array) => void,
 ) => void;
@@ -9,7 +9,7 @@ export type Answerer = (
 /** Questions between brokers. */
 export interface Peers {
   /** Registers how this broker answers a question. */
-  answer(question: string, answerer: Answerer): void;
+  answer(question: string, answerer: RpcHandler): void;
   /**
    * Asks a broker. `done` is called once, asynchronously: with the response, with the error of the other broker, or
    * with `unavailable` if it did not answer in time.

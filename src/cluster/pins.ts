@@ -2,7 +2,7 @@ import type { Assignment } from '../core/placement/assignment.ts';
 import { poolOf, shardsOf } from '../core/placement/pools.ts';
 import { HubError } from '../std/errors.ts';
 import type { Member } from './cluster.ts';
-import type { Documents } from './metadata-cache.ts';
+import type { MetadataCache } from './metadata-cache.ts';
 
 /** Attempts to write a change if others write at the same time. */
 const ATTEMPTS = 5;
@@ -11,7 +11,7 @@ type Done = (error: HubError | undefined) => void;
 
 /** Options of {@link Pins}. */
 export interface PinsOptions {
-  readonly documents: Documents;
+  readonly documents: MetadataCache;
   /** The live brokers. */
   readonly members: () => readonly Member[];
 }

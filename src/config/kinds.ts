@@ -1,4 +1,4 @@
-import { withHttpScheme, withoutLogin } from '../std/redact-url.ts';
+import { withHttpScheme, redactUrl } from '../std/redact-url.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
 import type { LogLevel } from '../std/logger.ts';
 import { formatDuration, formatSize, parseDuration, parseSize } from './units.ts';
@@ -54,7 +54,7 @@ const plain = { hint: '', secret: false, format: String } as const;
 export const text: Kind<string> = {
   ...plain,
   accepts: 'a text',
-  format: withoutLogin,
+  format: redactUrl,
   parse: (input) => {
     const value = typeof input === 'number' ? String(input) : input;
     return typeof value === 'string' && value.trim() !== '' ? value.trim() : undefined;
@@ -83,7 +83,7 @@ export const texts: Kind<readonly string[]> = {
     const list = itemsOf(input);
     return list !== undefined && list.length > 0 ? list : undefined;
   },
-  format: (list) => withoutLogin(list.join(', ')),
+  format: (list) => redactUrl(list.join(', ')),
 };
 
 /** A name that can be part of other names. */

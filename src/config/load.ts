@@ -1,5 +1,5 @@
 import { availableParallelism, totalmem } from 'node:os';
-import { withoutLogin } from '../std/redact-url.ts';
+import { redactUrl } from '../std/redact-url.ts';
 import { envValue, parseBrokerAddresses } from '../std/broker-address.ts';
 import { HubError } from '../std/errors.ts';
 import { closest } from '../std/did-you-mean.ts';
@@ -122,7 +122,7 @@ function check(
 function quoted(input: unknown, secret: boolean): string {
   if (![input].flat().every((item) => item === null || isScalar(item)))
     return Array.isArray(input) ? 'a list of maps or lists' : 'a map';
-  return secret ? 'the value' : withoutLogin(JSON.stringify(input));
+  return secret ? 'the value' : redactUrl(JSON.stringify(input));
 }
 
 function fromFlags(keys: readonly ConfigKey[], flags: Readonly<Record<string, unknown>>) {

@@ -11,14 +11,14 @@ const LOOK_MS = 1000;
 /** How soon to check it again after a change, in milliseconds: it may just be being written. */
 const AGAIN_MS = 50;
 
-/** What all {@link LiveFile}s of a process share. */
+/** What all {@link WatchedFile}s of a process share. */
 export interface LiveFileParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: Metrics;
 }
 
-/** The dependencies of a {@link LiveFile}. */
+/** The dependencies of a {@link WatchedFile}. */
 export interface LiveFileOptions<T> extends LiveFileParts {
   readonly path: string;
   /** The name of the file in messages, such as `auth.tokensFile: the file a`. */
@@ -37,7 +37,7 @@ export interface LiveFileOptions<T> extends LiveFileParts {
  * previous value stays in use. So it does if the file has become empty, because a write that fails half-way leaves such
  * a file; whoever means it leaves a comment.
  */
-export class LiveFile<T> {
+export class WatchedFile<T> {
   /** The value that is in use. */
   value: T;
   private readonly options: LiveFileOptions<T>;

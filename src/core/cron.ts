@@ -16,7 +16,7 @@ const YEARS = 10;
  * The times of a {@link Repeat}, in Unix milliseconds. When clocks are set forward, a time of day that is left out is
  * made up for right after; when they are set back, one that comes twice counts once.
  */
-export class Timetable {
+export class CronSchedule {
   private readonly cron: Cron;
 
   /** @param repeat one that {@link checkRepeat} has accepted */

@@ -66,7 +66,7 @@ export function keptMailbox(mailbox: string): string {
 }
 
 /** The mailbox that dead letters, or the tasks of kept results, were in when they were alive. Any other is its own. */
-export function livingMailbox(mailbox: string): string {
+export function sourceMailbox(mailbox: string): string {
   if (!mailbox.startsWith(DEAD)) return mailbox;
   return mailbox.slice(mailbox.startsWith(KEPT) ? KEPT.length : DEAD.length);
 }
@@ -92,12 +92,12 @@ export function regionOf(agent: string): string {
  * The agent or capability that a mailbox belongs to, and in whose shard it therefore lives: `dead:reply:planner#7` →
  * `planner`, `dead:type:ocr` → `type:ocr`.
  */
-export function home(mailbox: string): string {
+export function routingKey(mailbox: string): string {
   const start = homeStart(mailbox);
   return start === 0 ? mailbox : mailbox.slice(start, homeEnd(mailbox, start));
 }
 
-/** The shard that holds a mailbox, from 0 to `shards - 1`: FNV-1a-32 of its {@link home}, modulo `shards`. */
+/** The shard that holds a mailbox, from 0 to `shards - 1`: FNV-1a-32 of its {@link routingKey}, modulo `shards`. */
 export function shardOf(mailbox: string, shards: number): number {
   const start = homeStart(mailbox);
   // `| 0` makes it a small integer. V8 would store the remainder of a large number as an object of its own.
@@ -177,7 +177,7 @@ export function checkMailbox(text: string, field: string): void {
         throw invalid(field, `only agents, capabilities and replies have dead letters`);
       }
       // The kept results of a capability.
-      return checkMailbox(text.startsWith(KEPT + TYPE) ? livingMailbox(text) : mailbox.of, field);
+      return checkMailbox(text.startsWith(KEPT + TYPE) ? sourceMailbox(text) : mailbox.of, field);
   }
 }
 

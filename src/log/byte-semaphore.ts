@@ -1,5 +1,5 @@
 /** Limits how many bytes are being processed at the same time. */
-export class Allowance {
+export class ByteSemaphore {
   private free: number;
   private waiting: { readonly bytes: number; readonly enter: () => void }[] = [];
 

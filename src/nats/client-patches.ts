@@ -40,7 +40,7 @@ interface Internals {
  * - The time of the last attempt is compared with the wall clock. After that was set back, the client would not connect
  *   until it has caught up.
  */
-export async function keepSteady(nats: NatsConnection, logger: Logger): Promise<void> {
+export async function patchClient(nats: NatsConnection, logger: Logger): Promise<void> {
   const { protocol } = nats as unknown as Internals;
   const { processMsg: hear } = protocol;
   protocol.processMsg = (...message) => {

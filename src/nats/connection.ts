@@ -1,12 +1,12 @@
 import type { ConnectionOptions, NatsConnection, ServerInfo } from 'nats';
 import { Events } from 'nats';
-import { withoutLogin } from '../std/redact-url.ts';
+import { redactUrl } from '../std/redact-url.ts';
 import type { Logger } from '../std/logger.ts';
 import { parseNatsUrls } from '../std/nats-url.ts';
 import type { ShownToNats } from './credentials.ts';
 import { NatsCredentials } from './credentials.ts';
-import { natsFault } from './errors.ts';
-import { keepSteady } from './client-patches.ts';
+import { fromNatsError } from './errors.ts';
+import { patchClient } from './client-patches.ts';
 import type { NatsTls } from './tls.ts';
 import { tlsOptions } from './tls.ts';
 
@@ -58,16 +58,16 @@ const LOCALHOST = /^localhost(:\d+)?$/i;
  * can't be read or a URL is wrong, `precondition` if TLS fails.
  */
 export async function connectNats(access: NatsAccess, name: string, role: NatsRole): Promise<NatsConnection> {
-  const where = withoutLogin(access.servers.join(', '));
+  const where = redactUrl(access.servers.join(', '));
   const options = connectionOptions(access, name);
   const credentials = access.credentials ?? new NatsCredentials(access);
   try {
     const nats = await credentials.connect(options);
-    void keepSteady(nats, access.logger);
+    void patchClient(nats, access.logger);
     access.figures?.add(role, nats);
     return nats;
   } catch (error) {
-    throw natsFault(error, `connecting to NATS at ${where}`);
+    throw fromNatsError(error, `connecting to NATS at ${where}`);
   }
 }
 

@@ -68,18 +68,18 @@ export function apiCode(error: unknown): number {
 }
 
 /**
- * Like {@link natsFault}, for opening streams on that server. If nobody answers for JetStream although the server has
+ * Like {@link fromNatsError}, for opening streams on that server. If nobody answers for JetStream although the server has
  * it or is part of a cluster, JetStream is starting or stopping, and the error is `unavailable`.
  */
 export function openingFault(error: unknown, doing: string, server: ServerInfo | undefined): HubError {
-  const fault = natsFault(error, doing);
+  const fault = fromNatsError(error, doing);
   const isUnanswered = (fault.cause as Fault | undefined)?.code === '503' && apiCode(fault.cause) === 0;
   if (!isUnanswered || (server?.jetstream !== true && server?.cluster === undefined)) return fault;
   return new HubError('unavailable', fault.message, { retryAfterMs: 500, cause: fault.cause });
 }
 
 /** Converts an error of the nats package to one that says what to do about it. `doing` says what was being tried. */
-export function natsFault(error: unknown, doing: string): HubError {
+export function fromNatsError(error: unknown, doing: string): HubError {
   if (error instanceof HubError) return error;
   const { code, message, api_error: api } = error as Fault;
   const number = apiCode(error);

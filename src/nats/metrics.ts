@@ -14,7 +14,7 @@ interface Watched {
 export type PerConnection = readonly (readonly [role: NatsRole, value: number])[];
 
 /** Collects metrics about the connections of one broker to NATS, to be read when metrics are scraped. */
-export class NatsFigures implements ConnectionRegister {
+export class NatsMetrics implements ConnectionRegister {
   readonly #connections = new Map<NatsRole, Watched>();
 
   /** Starts collecting metrics about a connection. */

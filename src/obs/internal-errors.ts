@@ -16,12 +16,12 @@ const AGAIN_MS = 60_000;
 /** Carries the `internal` errors that are sent to clients, who can't see where they came from. */
 const faults = channel('agenthub.faults');
 
-/** The gRPC status for `error`. Internal errors are also logged, see {@link logFaults}. */
+/** The gRPC status for `error`. Internal errors are also logged, see {@link logInternalErrors}. */
 export function statusOf(error: unknown): StatusObject {
   return status.statusOf(noted(toHubError(error)));
 }
 
-/** The refusal of item `index` of a batch. Internal errors are also logged, see {@link logFaults}. */
+/** The refusal of item `index` of a batch. Internal errors are also logged, see {@link logInternalErrors}. */
 export function refusalOf(index: number, error: HubError): Refusal {
   return status.refusalOf(index, noted(error));
 }
@@ -30,7 +30,7 @@ export function refusalOf(index: number, error: HubError): Refusal {
  * Logs the internal errors of all brokers in this process, with their stacks, but only once a minute for each place in
  * the code. Returns a function that stops this.
  */
-export function logFaults(clock: Clock, logger: Logger): () => void {
+export function logInternalErrors(clock: Clock, logger: Logger): () => void {
   const written = new Map<string, number>();
   const write = (message: unknown): void => {
     const error = message as HubError;

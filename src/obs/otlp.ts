@@ -18,7 +18,7 @@ import {
   ParentBasedSampler,
   TraceIdRatioBasedSampler,
 } from '@opentelemetry/sdk-trace-base';
-import { withHttpScheme, withoutLogin } from '../std/redact-url.ts';
+import { withHttpScheme, redactUrl } from '../std/redact-url.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
 import type { TraceContext } from '../wire/native/trace-context.ts';
@@ -61,13 +61,13 @@ export class OtlpSpans implements Spans {
     if (url.port === GRPC_PORT) {
       url.port = HTTP_PORT;
       logger.info(
-        { endpoint: withoutLogin(endpoint), instead: withoutLogin(url.href) },
+        { endpoint: redactUrl(endpoint), instead: redactUrl(url.href) },
         'tracing.endpoint names the port of OTLP over gRPC; traces are sent over HTTP, to the port for that',
       );
     }
     const exporter = new Complaining(
       new OTLPTraceExporter({ url: url.href }),
-      withoutLogin(url.href),
+      redactUrl(url.href),
       clock,
       logger,
     );

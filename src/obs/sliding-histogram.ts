@@ -21,7 +21,7 @@ interface Sample {
 }
 
 /** The values of a histogram in about the last minute, as the difference between two snapshots. */
-class RecentValues {
+class SlidingHistogram {
   private readonly bounds: Float64Array;
   private readonly cumulative: () => Float64Array;
   private readonly takePeak: () => number;
@@ -82,10 +82,10 @@ class RecentValues {
 export class RecentLatencies {
   private readonly clock: Clock;
   private readonly recent: {
-    readonly routing: RecentValues;
-    readonly processing: RecentValues;
-    readonly endToEnd: RecentValues;
-    readonly append: RecentValues;
+    readonly routing: SlidingHistogram;
+    readonly processing: SlidingHistogram;
+    readonly endToEnd: SlidingHistogram;
+    readonly append: SlidingHistogram;
   };
 
   constructor(clock: Clock, metrics: Metrics) {
@@ -99,8 +99,8 @@ export class RecentLatencies {
     };
     const longest = (): number =>
       Math.max(0, ...[...taskTypes.entries()].map(([, { duration }]) => duration.takePeak()));
-    const recent = (histogram: Histogram): RecentValues =>
-      new RecentValues(
+    const recent = (histogram: Histogram): SlidingHistogram =>
+      new SlidingHistogram(
         histogram.bounds,
         () => histogram.cumulative(),
         () => histogram.takePeak(),
@@ -108,7 +108,7 @@ export class RecentLatencies {
     this.clock = clock;
     this.recent = {
       routing: recent(routing),
-      processing: new RecentValues(routing.bounds, durations, longest),
+      processing: new SlidingHistogram(routing.bounds, durations, longest),
       endToEnd: recent(endToEnd),
       append: recent(appendSeconds),
     };

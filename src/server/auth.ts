@@ -1,11 +1,11 @@
 import type { Config } from '../config/schema.ts';
 import { Audit } from '../auth/audit.ts';
-import { guardListen, Lock } from '../auth/authenticator.ts';
-import { Door } from '../auth/access-control.ts';
+import { guardListen, Authenticator } from '../auth/authenticator.ts';
+import { AccessControl } from '../auth/access-control.ts';
 import type { IssuerOptions } from '../auth/jwt.ts';
 import { JwtIssuer } from '../auth/jwt.ts';
 import type { LiveFileParts } from '../config/watched-file.ts';
-import { LiveFile } from '../config/watched-file.ts';
+import { WatchedFile } from '../config/watched-file.ts';
 import { readNamespaces, readPolicy } from '../auth/policy-file.ts';
 import type { Tokens } from '../auth/tokens.ts';
 import { listedTokens, readTokens, showNamespaces } from '../auth/tokens.ts';
@@ -17,8 +17,8 @@ import type { Role } from '../auth/policy/principal.ts';
 const POD = '/var/run/secrets/kubernetes.io/serviceaccount';
 
 /** Authentication and authorization as configured. */
-export interface Entrance {
-  readonly door: Door;
+export interface AuthSetup {
+  readonly access: AccessControl;
   /** The current namespaces. */
   readonly namespaces: () => Namespaces;
   /**
@@ -36,7 +36,7 @@ export interface Entrance {
  * @throws HubError `invalid` if a file is not valid, or if strangers could connect without the configuration allowing
  *   it.
  */
-export function openEntrance(config: Config, parts: LiveFileParts): Entrance {
+export function createAuth(config: Config, parts: LiveFileParts): AuthSetup {
   const { clock, logger, metrics } = parts;
   let rejudge = (): void => {};
   const { auth, jwt, serviceAccounts, insecure } = config;
@@ -53,7 +53,7 @@ export function openEntrance(config: Config, parts: LiveFileParts): Entrance {
     changed = (): void => {},
   ) => {
     const actor = { who: 'broker', peer: '' };
-    const file = new LiveFile({
+    const file = new WatchedFile({
       path,
       what,
       ...parts,
@@ -134,10 +134,17 @@ export function openEntrance(config: Config, parts: LiveFileParts): Entrance {
           );
     const namespaces = (): Namespaces => spaces?.value ?? Namespaces.none;
     const shown = jwt.namespaceClaim !== undefined || serviceAccounts.namespaced;
-    const lock = new Lock({ tokens, adminTokens, issuers, certificates: auth.certificates, insecure, clock });
+    const authenticator = new Authenticator({
+      tokens,
+      adminTokens,
+      issuers,
+      certificates: auth.certificates,
+      insecure,
+      clock,
+    });
     return {
-      door: new Door({
-        lock,
+      access: new AccessControl({
+        authenticator,
         audit,
         policy: () => policy?.value,
         namespaces,

@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { TaskTraces } from '../broker/ingress/tracing.ts';
-import type { Vitals } from '../cluster/cluster.ts';
-import type { Meeting } from './cluster.ts';
-import { meet } from './cluster.ts';
+import type { LoadReport } from '../cluster/cluster.ts';
+import type { ClusterHandle } from './cluster.ts';
+import { joinCluster } from './cluster.ts';
 import type { Config } from '../config/schema.ts';
 import { LEVEL } from '../api/sessions/session.ts';
 import { DiskStorage, hasLog } from '../log/file/disk.ts';
@@ -12,7 +12,7 @@ import { JetStreamLog } from '../log/jetstream/jetstream-log.ts';
 import type { Log } from '../log/log.ts';
 import { MemoryLog } from '../log/memory.ts';
 import { NatsCredentials } from '../nats/credentials.ts';
-import { NatsFigures } from '../nats/metrics.ts';
+import { NatsMetrics } from '../nats/metrics.ts';
 import { sleep } from '../std/clock.ts';
 import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
@@ -28,12 +28,12 @@ const PATIENCE_MS: Readonly<Record<string, number>> = {
 const AGAIN_MS = 1000;
 
 /** What a broker stands on: its name, its log and its cluster, and the collector of its traces. */
-export interface Foundation {
+export interface Backend {
   /** The id of the broker: its name, and something random. */
   readonly id: string;
   readonly version: string;
   readonly log: Log;
-  readonly meeting: Meeting;
+  readonly meeting: ClusterHandle;
   readonly nats: Connecting;
   /** `undefined` if nothing is traced. */
   readonly traces: TaskTraces | undefined;
@@ -43,7 +43,7 @@ export interface Foundation {
 
 /** What all connections to NATS share. */
 interface Connecting {
-  readonly figures: NatsFigures;
+  readonly figures: NatsMetrics;
   /** `undefined` without NATS. */
   readonly credentials: NatsCredentials | undefined;
 }
@@ -56,8 +56,8 @@ interface Connecting {
 export async function openFoundation(
   config: Config,
   logger: Logger,
-  vitals: () => Vitals,
-): Promise<Foundation> {
+  vitals: () => LoadReport,
+): Promise<Backend> {
   await using open = new AsyncDisposableStack();
   const id = `${config.service.name ?? hostname()}-${random.token(3)}`;
   const version = config.service.version ?? packageVersion();
@@ -65,11 +65,11 @@ export async function openFoundation(
   open.defer(() => spans?.close());
   const credentials = config.data.log === 'jetstream' ? new NatsCredentials(config.nats) : undefined;
   open.defer(() => credentials?.close());
-  const nats = { figures: new NatsFigures(), credentials };
-  const log = await patiently('the log', () => openLog(config, logger, nats), logger);
+  const nats = { figures: new NatsMetrics(), credentials };
+  const log = await withRetry('the log', () => openLog(config, logger, nats), logger);
   open.defer(() => log.close());
   const joining = { id, version, level: LEVEL, vitals };
-  const meeting = await patiently('the cluster', () => meet(config, joining, logger, nats), logger);
+  const meeting = await withRetry('the cluster', () => joinCluster(config, joining, logger, nats), logger);
   open.defer(() => meeting.close());
   const { taskTypes } = config.metrics;
   const { taskBytes } = config.limits;
@@ -79,7 +79,7 @@ export async function openFoundation(
 }
 
 /** Retries for a while: NATS servers that start together with the broker need time to elect a leader. */
-async function patiently<T>(what: string, open: () => Promise<T>, logger: Logger): Promise<T> {
+async function withRetry<T>(what: string, open: () => Promise<T>, logger: Logger): Promise<T> {
   const passed = stopwatch();
   for (;;) {
     try {

@@ -1,4 +1,4 @@
-import type { Cluster, Vitals } from '../cluster/cluster.ts';
+import type { Cluster, LoadReport } from '../cluster/cluster.ts';
 import type { LinkListener } from '../cluster/link.ts';
 import { Links } from '../cluster/links.ts';
 import { BusPeers } from '../cluster/bus-peers.ts';
@@ -13,7 +13,7 @@ import type { Logger } from '../std/logger.ts';
 import { systemClock as clock, systemRandom as random } from '../std/system.ts';
 
 /** The cluster of this broker, and its connections to others. A single broker has neither links nor peers. */
-export interface Meeting {
+export interface ClusterHandle {
   readonly cluster: Cluster;
   readonly links?: (edge: LinkListener, owner: LinkListener) => Links;
   readonly peers?: Peers;
@@ -22,11 +22,11 @@ export interface Meeting {
 }
 
 /** What a broker tells the cluster about itself. */
-export interface Joining {
+export interface MemberInfo {
   readonly id: string;
   readonly version: string;
   readonly level: number;
-  readonly vitals: () => Vitals;
+  readonly vitals: () => LoadReport;
 }
 
 /**
@@ -34,12 +34,12 @@ export interface Joining {
  *
  * @throws HubError as `NatsBus.open` and `NatsStore.open` do.
  */
-export async function meet(
+export async function joinCluster(
   config: Config,
-  joining: Joining,
+  joining: MemberInfo,
   logger: Logger,
   connecting: Pick<NatsAccess, 'figures' | 'credentials'>,
-): Promise<Meeting> {
+): Promise<ClusterHandle> {
   const { id, version, level, vitals } = joining;
   const member = { id, version, level, address: config.cluster.address ?? '' };
   if (config.data.log !== 'jetstream') {

@@ -1,25 +1,25 @@
 import type { Broker } from '../broker/broker.ts';
 import type { Fill } from '../log/log.ts';
-import type { NatsFigures } from '../nats/metrics.ts';
+import type { NatsMetrics } from '../nats/metrics.ts';
 import type { GaugeName, GaugeSource, Readings } from '../obs/exposition.ts';
 import { OTHER } from '../obs/instruments.ts';
 import type { Clock } from '../std/clock.ts';
-import type { Census } from '../api/admin/mailbox-totals.ts';
+import type { MailboxTotals } from '../api/admin/mailbox-totals.ts';
 import { attached } from '../api/admin/mailbox-totals.ts';
 import type { BrokerStatus } from '../api/admin/status.ts';
-import type { Tenants } from '../api/quotas/namespace-quotas.ts';
+import type { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
 
 /** What {@link gauges} reads from. */
 export interface GaugeSources {
   readonly broker: Broker;
   readonly status: BrokerStatus;
   readonly clock: Clock;
-  readonly tenants: Tenants;
+  readonly tenants: NamespaceQuotas;
   /** How many namespaces get values of their own. */
   readonly mostNamespaces: number;
   readonly connections: () => number;
   readonly memoryHighWaterBytes: number;
-  readonly nats: NatsFigures;
+  readonly nats: NatsMetrics;
   /** In seconds; no value without TLS. */
   readonly certificateRemaining: () => Readings;
 }
@@ -34,7 +34,7 @@ export function gauges(sources: GaugeSources): Readonly<Record<GaugeName, GaugeS
   const { log, cluster, sessions } = broker;
   const tasks = together(clock, () => status.tasks());
   const ofTasks =
-    (what: keyof Census): GaugeSource =>
+    (what: keyof MailboxTotals): GaugeSource =>
     async () =>
       (await tasks())[what];
   const attachments = together(clock, () => attached(broker.owners, clock));

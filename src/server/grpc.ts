@@ -1,26 +1,26 @@
 import type { Broker } from '../broker/broker.ts';
-import { FairShare } from '../std/fair-queue.ts';
+import { FairQueue } from '../std/fair-queue.ts';
 import type { Config } from '../config/schema.ts';
-import { AdminEdge } from '../frontend/native/admin-service.ts';
-import type { Door } from '../auth/access-control.ts';
-import { EVENT_BUS_METHODS, EventBusEdge } from '../frontend/eventbus/service.ts';
+import { AdminService } from '../frontend/native/admin-service.ts';
+import type { AccessControl } from '../auth/access-control.ts';
+import { EVENT_BUS_METHODS, EventBusService } from '../frontend/eventbus/service.ts';
 import { grpcHealth } from '../frontend/ops/grpc-health.ts';
-import { CONGESTED_BYTES, NativeEdge } from '../frontend/native/broker-service.ts';
-import { Principals } from '../api/quotas/principal-quotas.ts';
+import { CONGESTED_BYTES, BrokerService } from '../frontend/native/broker-service.ts';
+import { PrincipalQuotas } from '../api/quotas/principal-quotas.ts';
 import { reflection } from '../transport/grpc/reflection.ts';
 import type { Service } from '../transport/grpc/server.ts';
-import { GrpcEdge } from '../transport/grpc/server.ts';
+import { GrpcServer } from '../transport/grpc/server.ts';
 import { LEVEL } from '../api/sessions/session.ts';
-import { SessionsDoor } from '../api/sessions/acceptor.ts';
+import { SessionAcceptor } from '../api/sessions/acceptor.ts';
 import type { BrokerStatus } from '../api/admin/status.ts';
-import { TaskFinder } from '../api/tasks/lookup.ts';
-import type { Tenants } from '../api/quotas/namespace-quotas.ts';
+import { TaskLookup } from '../api/tasks/lookup.ts';
+import type { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
 import type { TlsSource } from '../transport/tls/reloader.ts';
 import type { RecentLatencies } from '../obs/sliding-histogram.ts';
 import type { Logger } from '../std/logger.ts';
 import { connectionsWithin, systemClock as clock, systemRandom as random } from '../std/system.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
-import { Broker as BrokerService } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import { Broker as BrokerDescriptor } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { EventBus } from '../wire/gen/eventbus/eventbus_pb.ts';
 import { Health } from '../wire/gen/health/v1/health_pb.ts';
 import { serviceDefinition } from '../wire/native/service.ts';
@@ -30,15 +30,15 @@ export interface GrpcPortParts {
   readonly broker: Broker;
   readonly version: string;
   readonly status: BrokerStatus;
-  readonly tenants: Tenants;
+  readonly tenants: NamespaceQuotas;
   readonly latencies: RecentLatencies;
-  readonly door: Door;
+  readonly access: AccessControl;
   readonly logger: Logger;
   readonly tls: TlsSource | undefined;
 }
 
 /** Options of a broker that shares its port with other processes. */
-export interface Sharing {
+export interface SharedPortOptions {
   /** An additional port at which clients reach this particular broker. */
   readonly ownPort?: number | undefined;
   /** Called when a client has started or cancelled a drain. */
@@ -48,7 +48,7 @@ export interface Sharing {
 }
 
 /** Creates the gRPC port of a broker, with all services. It does not listen yet. */
-export function createGrpc(config: Config, parts: GrpcPortParts, sharing: Sharing): GrpcEdge {
+export function createGrpc(config: Config, parts: GrpcPortParts, sharing: SharedPortOptions): GrpcServer {
   const { broker, logger, tls } = parts;
   const { metrics } = broker;
   const counts = {
@@ -57,20 +57,24 @@ export function createGrpc(config: Config, parts: GrpcPortParts, sharing: Sharin
   };
   const maxConnections = connectionsWithin(1 / 2, config.grpc.maxConnections);
   const options = { ...config.grpc, maxConnections, ownPort: sharing.ownPort, tls };
-  return new GrpcEdge(servicesOf(config, parts, sharing), { clock, random, logger, counts }, options);
+  return new GrpcServer(servicesOf(config, parts, sharing), { clock, random, logger, counts }, options);
 }
 
-function servicesOf(config: Config, parts: GrpcPortParts, { drains, isBeside }: Sharing): Service[] {
-  const { broker, version, status, tenants, latencies, door, logger } = parts;
+function servicesOf(
+  config: Config,
+  parts: GrpcPortParts,
+  { drains, isBeside }: SharedPortOptions,
+): Service[] {
+  const { broker, version, status, tenants, latencies, access, logger } = parts;
   const { limits, session, grpc, data } = config;
-  const principals = new Principals({ broker, clock, limits });
-  const finder = new TaskFinder(broker, clock);
-  const fair = new FairShare({
+  const principals = new PrincipalQuotas({ broker, clock, limits });
+  const finder = new TaskLookup(broker, clock);
+  const fair = new FairQueue({
     clock,
     divided: () => tenants.divided,
     congested: () => broker.ingress.waitingBytes > CONGESTED_BYTES,
   });
-  const sessions = new SessionsDoor({
+  const sessions = new SessionAcceptor({
     principals,
     broker,
     clock,
@@ -93,11 +97,11 @@ function servicesOf(config: Config, parts: GrpcPortParts, { drains, isBeside }: 
       batchTasks: limits.batchTasks,
     },
   });
-  const native = new NativeEdge({
+  const native = new BrokerService({
     principals,
     broker,
     clock,
-    door,
+    access,
     sessions,
     finder,
     tenants,
@@ -105,27 +109,27 @@ function servicesOf(config: Config, parts: GrpcPortParts, { drains, isBeside }: 
     log: data.log,
     describe: () => status.view(LEVEL),
   });
-  const eventBus = new EventBusEdge({
+  const eventBus = new EventBusService({
     principals,
     broker,
     clock,
     random,
     logger,
-    door,
+    access,
     tenants,
     fair,
     taskBytes: limits.taskBytes,
     maxSessions: limits.sessions,
   });
-  const admin = new AdminEdge({ broker, clock, latencies, status, tenants, door, drains, isBeside });
+  const admin = new AdminService({ broker, clock, latencies, status, tenants, access, drains, isBeside });
   return [
     {
-      definition: serviceDefinition(BrokerService, ['connect', 'publish']),
+      definition: serviceDefinition(BrokerDescriptor, ['connect', 'publish']),
       implementation: native.implementation(),
     },
     { definition: serviceDefinition(EventBus, EVENT_BUS_METHODS), implementation: eventBus.implementation() },
     { definition: serviceDefinition(Admin), implementation: admin.implementation() },
-    ...grpcHealth(broker, [BrokerService.typeName, EventBus.typeName, Admin.typeName]),
-    ...reflection([BrokerService, EventBus, Admin, Health]),
+    ...grpcHealth(broker, [BrokerDescriptor.typeName, EventBus.typeName, Admin.typeName]),
+    ...reflection([BrokerDescriptor, EventBus, Admin, Health]),
   ];
 }

@@ -1,9 +1,9 @@
 import type { Config } from '../config/schema.ts';
-import type { Door } from '../auth/access-control.ts';
+import type { AccessControl } from '../auth/access-control.ts';
 import type { HttpParts, HttpSubject } from '../transport/http/server.ts';
-import { HttpEdge } from '../transport/http/server.ts';
+import { HttpServer } from '../transport/http/server.ts';
 import type { TlsSource } from '../transport/tls/reloader.ts';
-import { CertificateWatch } from '../transport/tls/reloader.ts';
+import { CertificateReloader } from '../transport/tls/reloader.ts';
 import type { Metrics } from '../obs/metrics.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
 import { connectionsWithin, systemClock, systemRandom } from '../std/system.ts';
@@ -12,7 +12,7 @@ import { connectionsWithin, systemClock, systemRandom } from '../std/system.ts';
 export interface HttpPortsParts {
   readonly subject: HttpSubject;
   readonly logger: Logger;
-  readonly door: Door;
+  readonly access: AccessControl;
   readonly tls: TlsSource | undefined;
   readonly threshold: LogThreshold;
 }
@@ -33,12 +33,12 @@ export interface HttpPorts {
  * @throws HubError `conflict` if an address is not available.
  */
 export async function openHttp(config: Config, given: HttpPortsParts): Promise<HttpPorts> {
-  const { subject, logger, door, tls, threshold } = given;
+  const { subject, logger, access, tls, threshold } = given;
   const parts: HttpParts = {
     ...subject,
     clock: systemClock,
     logger,
-    door,
+    access,
     publicMetrics: config.metrics.public,
     threshold,
     newId: () => systemRandom.token(8),
@@ -49,11 +49,11 @@ export async function openHttp(config: Config, given: HttpPortsParts): Promise<H
     tls,
     maxConnections: connectionsWithin(1 / 8, config.http.maxConnections),
   };
-  const http = new HttpEdge(parts, { ...options, publicOnly: privatePort !== undefined });
+  const http = new HttpServer(parts, { ...options, publicOnly: privatePort !== undefined });
   const inside =
     privatePort === undefined
       ? undefined
-      : new HttpEdge(parts, {
+      : new HttpServer(parts, {
           ...options,
           key: 'http.privatePort',
           host: privateHost,
@@ -78,10 +78,10 @@ export function watchCertificates(
   config: Config,
   logger: Logger,
   metrics: Metrics,
-): CertificateWatch | undefined {
+): CertificateReloader | undefined {
   const { certFile, keyFile, clientCaFile, clientCertificates, reloadMs } = config.tls;
   if (certFile === undefined || keyFile === undefined) return undefined;
-  return new CertificateWatch({
+  return new CertificateReloader({
     files: { certFile, keyFile, clientCaFile },
     clientCertificates,
     reloadMs,

@@ -1,22 +1,22 @@
 import { Broker } from '../broker/broker.ts';
-import { Helm } from '../broker/session-balancer.ts';
+import { SessionBalancer } from '../broker/session-balancer.ts';
 import type { Config } from '../config/schema.ts';
 import { accessWarnings } from '../auth/warnings.ts';
-import { logFaults } from '../obs/internal-errors.ts';
+import { logInternalErrors } from '../obs/internal-errors.ts';
 import type { HttpSubject } from '../transport/http/server.ts';
 import { changePlacement, placementOf } from '../api/admin/placement.ts';
-import type { GrpcEdge } from '../transport/grpc/server.ts';
+import type { GrpcServer } from '../transport/grpc/server.ts';
 import { BrokerStatus } from '../api/admin/status.ts';
-import { Tenants } from '../api/quotas/namespace-quotas.ts';
+import { NamespaceQuotas } from '../api/quotas/namespace-quotas.ts';
 import type { LiveThrottles } from './throttles.ts';
 import { openThrottles } from './throttles.ts';
-import type { CertificateWatch } from '../transport/tls/reloader.ts';
-import type { Entrance } from './auth.ts';
-import { openEntrance } from './auth.ts';
-import type { Foundation } from './backend.ts';
+import type { CertificateReloader } from '../transport/tls/reloader.ts';
+import type { AuthSetup } from './auth.ts';
+import { createAuth } from './auth.ts';
+import type { Backend } from './backend.ts';
 import { openFoundation } from './backend.ts';
 import { gauges } from './gauges.ts';
-import type { Sharing } from './grpc.ts';
+import type { SharedPortOptions } from './grpc.ts';
 import { createGrpc } from './grpc.ts';
 import { openHttp, watchCertificates } from './http.ts';
 import { Exposition } from '../obs/exposition.ts';
@@ -45,7 +45,7 @@ const FULL_AGENTS = 100_000;
 const FULL_TASKS_PER_SECOND = 250_000;
 
 /** A broker that runs in this process. */
-export interface Embedded {
+export interface RunningServer {
   readonly grpcPort: number;
   readonly httpPort: number;
   /** Port for everything except health, if it is a separate one. */
@@ -61,23 +61,23 @@ export interface Embedded {
 }
 
 /** A broker without HTTP ports. */
-export interface BrokerProcess extends Omit<Embedded, 'httpPort' | 'privateHttpPort'> {
+export interface BrokerProcess extends Omit<RunningServer, 'httpPort' | 'privateHttpPort'> {
   /** What HTTP ports can serve. */
   readonly subject: HttpSubject;
   /** Authentication and authorization. */
-  readonly entrance: Entrance;
-  readonly tls: CertificateWatch | undefined;
+  readonly entrance: AuthSetup;
+  readonly tls: CertificateReloader | undefined;
 }
 
 /** Starts a broker with its gRPC and HTTP ports. @param threshold log level, which can be changed over HTTP */
-export async function startEmbedded(
+export async function startServer(
   config: Config,
   logger: Logger,
   threshold: LogThreshold = { level: config.log.level },
-): Promise<Embedded> {
+): Promise<RunningServer> {
   const process = await startBroker(config, logger);
   const { subject, entrance, tls, broker, grpcPort, failed } = process;
-  const http = await openHttp(config, { subject, logger, door: entrance.door, tls, threshold }).catch(
+  const http = await openHttp(config, { subject, logger, access: entrance.access, tls, threshold }).catch(
     async (error: unknown) => {
       await process.stop();
       throw error;
@@ -98,17 +98,17 @@ export async function startEmbedded(
 export async function startBroker(
   wanted: Config,
   logger: Logger,
-  sharing: Sharing = {},
+  sharing: SharedPortOptions = {},
 ): Promise<BrokerProcess> {
   const config = fitted(wanted);
   // What is open is closed in reverse order: now if the broker can't start, otherwise when it stops.
   await using open = new AsyncDisposableStack();
-  open.defer(logFaults(clock, logger));
+  open.defer(logInternalErrors(clock, logger));
   const { taskTypes, namespaces: mostNamespaces } = config.metrics;
   const metrics = new Metrics({ clock, taskTypes, namespaces: mostNamespaces });
   const throttles = openThrottles(config.delivery, { clock, logger, metrics });
   open.defer(() => throttles.close());
-  const entrance = openEntrance(config, { clock, logger, metrics });
+  const entrance = createAuth(config, { clock, logger, metrics });
   open.defer(() => entrance.close());
   const tls = watchCertificates(config, logger, metrics);
   open.defer(() => tls?.stop());
@@ -124,8 +124,8 @@ export async function startBroker(
   const { promise: failed, resolve: fail } = Promise.withResolvers<HubError>();
   const broker = createBroker(config, { foundation, metrics, throttles, entrance, probe, logger, fail });
   open.defer(() => broker.stop());
-  const { door, namespaces } = entrance;
-  const tenants = new Tenants({ broker, clock, namespaces, expected: () => door.divided });
+  const { access, namespaces } = entrance;
+  const tenants = new NamespaceQuotas({ broker, clock, namespaces, expected: () => access.multiTenant });
   const { version, nats } = foundation;
   const status = new BrokerStatus({
     broker,
@@ -142,7 +142,7 @@ export async function startBroker(
     drainMs: config.stop.deadlineMs,
   });
   const latencies = new RecentLatencies(clock, metrics);
-  const parts = { broker, version, status, tenants, latencies, door, logger, tls };
+  const parts = { broker, version, status, tenants, latencies, access, logger, tls };
   const grpc = createGrpc(config, parts, sharing);
 
   // Only now, because other brokers may call its services as soon as it serves.
@@ -150,11 +150,11 @@ export async function startBroker(
     void failed.then(reject);
     broker.start(resolve);
   });
-  const rounds = makeRounds(config, broker, latencies);
+  const rounds = startHousekeeping(config, broker, latencies);
   tls?.start();
   nats.credentials?.watch(clock, logger);
   // It is a member of its cluster by now: without leaving, others would wait for its shards.
-  open.defer(() => retire(broker, grpc, rounds, config.stop.deadlineMs));
+  open.defer(() => shutDown(broker, grpc, rounds, config.stop.deadlineMs));
   const grpcPort = await grpc.listen();
 
   const exposition = new Exposition(metrics, probe);
@@ -196,10 +196,10 @@ function fitted(config: Config): Config {
 
 /** What {@link createBroker} needs besides the configuration. */
 interface BrokerParts {
-  readonly foundation: Foundation;
+  readonly foundation: Backend;
   readonly metrics: Metrics;
   readonly throttles: LiveThrottles;
-  readonly entrance: Entrance;
+  readonly entrance: AuthSetup;
   readonly probe: NodeProcess;
   readonly logger: Logger;
   readonly fail: (error: HubError) => void;
@@ -231,7 +231,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
   });
   throttles.watch(() => broker.redispatch());
   entrance.watch(() => {
-    for (const session of broker.sessions.values()) session.rejudge();
+    for (const session of broker.sessions.values()) session.reauthorize();
   });
   return broker;
 }
@@ -254,12 +254,12 @@ function subjectOf(broker: Broker, status: BrokerStatus, metrics: Exposition): H
  * Regularly notes latencies, closes silent sessions, and sends others to the brokers that serve them best. Returns a
  * function that ends this.
  */
-function makeRounds(
+function startHousekeeping(
   { cluster, session: { heartbeatMs } }: Config,
   broker: Broker,
   latencies: RecentLatencies,
 ): () => void {
-  const helm = new Helm({ broker, clock, random, mode: cluster.sessions });
+  const helm = new SessionBalancer({ broker, clock, random, mode: cluster.sessions });
   let next: Timer;
   const round = (): void => {
     latencies.note();
@@ -278,9 +278,9 @@ function makeRounds(
  * Lets sessions settle what they hold, as long as they do, and other brokers take over the shards, until all is done or
  * `deadlineMs` have passed. Then closes all connections.
  */
-async function retire(
+async function shutDown(
   broker: Broker,
-  grpc: GrpcEdge,
+  grpc: GrpcServer,
   endRounds: () => void,
   deadlineMs: number,
 ): Promise<void> {

@@ -5,7 +5,7 @@ import { contentLines } from '../config/lines.ts';
 import { Throttles } from '../core/throttles.ts';
 import { HubError } from '../std/errors.ts';
 import type { LiveFileParts } from '../config/watched-file.ts';
-import { LiveFile } from '../config/watched-file.ts';
+import { WatchedFile } from '../config/watched-file.ts';
 
 /** The sources of throttles. */
 export interface ThrottleSources {
@@ -38,7 +38,7 @@ export function openThrottles(
   }
   let changed = (): void => {};
   const what = `delivery.throttlesFile: the file ${path}`;
-  const file = new LiveFile({
+  const file = new WatchedFile({
     path,
     what,
     ...parts,

@@ -1,4 +1,4 @@
-import { withoutLogin } from './redact-url.ts';
+import { redactUrl } from './redact-url.ts';
 import { HubError } from './errors.ts';
 
 /** Environment variables by name, such as `process.env`. */
@@ -28,7 +28,7 @@ export function parseBrokerAddresses(text: string, field: string, defaultPort = 
     const address = item.trim();
     const target = GRPC_TARGET.test(address) ? address : hostAndPort(address, defaultPort);
     if (target !== undefined) return target;
-    const given = JSON.stringify(withoutLogin(address));
+    const given = JSON.stringify(redactUrl(address));
     const message = `${field} must be a host and a port, such as localhost:${DEFAULT_PORT}, not ${given}`;
     throw new HubError('invalid', message, { field });
   });

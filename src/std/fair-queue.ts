@@ -10,7 +10,7 @@ const LEAST = 256;
 const CHECK_MS = 5;
 
 /** Somebody whose actions wait in a line of their own, such as a namespace. */
-export interface Party {
+export interface Flow {
   /** Its share in proportion to those of others. */
   readonly weight: number;
 }
@@ -21,7 +21,7 @@ interface Waiting {
 }
 
 interface Line {
-  readonly party: Party;
+  readonly party: Flow;
   readonly waiting: Waiting[];
   /** How many of `waiting` are done. */
   done: number;
@@ -31,7 +31,7 @@ interface Line {
   served: boolean;
 }
 
-/** Options of {@link FairShare}. */
+/** Options of {@link FairQueue}. */
 export interface FairShareOptions {
   readonly clock: Clock;
   /** Whether there are several parties at all. If not, nobody waits. */
@@ -48,9 +48,9 @@ export interface FairShareOptions {
  * This is deficit round robin (M. Shreedhar and G. Varghese, Efficient fair queuing using deficit round-robin, 1995),
  * in bytes.
  */
-export class FairShare {
+export class FairQueue {
   private readonly options: FairShareOptions;
-  private readonly lines = new Map<Party, Line>();
+  private readonly lines = new Map<Flow, Line>();
   /** Lines of those who wait, in the order of their turns. */
   private round: Line[] = [];
   private scheduled = false;
@@ -62,7 +62,7 @@ export class FairShare {
   }
 
   /** Calls `act`, at once if nobody has to wait, or else when its turn has come. `act` must not throw. */
-  run(party: Party, bytes: number, act: () => void): void {
+  run(party: Flow, bytes: number, act: () => void): void {
     if (this.isFree) return act();
     let line = this.lines.get(party);
     if (!line) {

@@ -2,7 +2,7 @@
 const LOGIN = /(?<=:\/\/)[^\s/",@]+@|(?<![^\s/",@])(?!type:)[^\s/",:@]+:[^\s/",@]+@/g;
 
 /** Hides user and password in addresses such as `nats://joe:secret@host:4222`, for logs and people. */
-export function withoutLogin(text: string): string {
+export function redactUrl(text: string): string {
   return text.replace(LOGIN, '(hidden)@');
 }
 

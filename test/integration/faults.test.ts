@@ -1,5 +1,5 @@
 import { expect, jest, test } from '@jest/globals';
-import { logFaults } from '../../src/obs/internal-errors.ts';
+import { logInternalErrors } from '../../src/obs/internal-errors.ts';
 import type { Logger } from '../../src/std/logger.ts';
 import { silent } from '../../src/std/logger.ts';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
@@ -17,7 +17,7 @@ test('the log says where a fault of the broker has happened, once a minute for e
     stacks.push((fields as { error: { cause: Error } }).error.cause.stack);
   };
   const logger: Logger = { ...silent, error };
-  const end = logFaults(clock, logger);
+  const end = logInternalErrors(clock, logger);
   jest.spyOn(broker.broker.atlas, 'shardOfHash').mockImplementation(function publishing() {
     throw new ReferenceError('it is not defined');
   });

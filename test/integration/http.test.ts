@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import type { HealthCheck } from '../../src/api/admin/health.ts';
-import { HttpEdge } from '../../src/transport/http/server.ts';
+import { HttpServer } from '../../src/transport/http/server.ts';
 import type { DrainStatus, HttpOptions, HttpParts } from '../../src/transport/http/server.ts';
 import type { TlsSource } from '../../src/transport/tls/reloader.ts';
 import { HubError } from '../../src/std/errors.ts';
@@ -99,7 +99,7 @@ class FakeBroker {
           return Promise.resolve(this.placement);
         },
       },
-      door: doorOf(lock),
+      access: doorOf(lock),
       publicMetrics: false,
       threshold: this.threshold,
       newId: () => 'made here',
@@ -107,7 +107,7 @@ class FakeBroker {
   }
 }
 
-const open: HttpEdge[] = [];
+const open: HttpServer[] = [];
 afterEach(async () => {
   await Promise.all(open.splice(0).map((edge) => edge.close()));
 });
@@ -116,7 +116,7 @@ async function start(options: Partial<HttpOptions> = {}, lock: LockSettings = OP
   const broker = new FakeBroker();
   const logged: object[] = [];
   broker.logger = noting(logged);
-  const edge = new HttpEdge(broker.parts(lock), { ...OPTIONS, ...options });
+  const edge = new HttpServer(broker.parts(lock), { ...OPTIONS, ...options });
   const port = await edge.listen();
   open.push(edge);
   return { broker, edge, port, logged };
@@ -568,7 +568,7 @@ describe('the life of the server', () => {
 
   test('an address in use is refused with a way out', async () => {
     const { port } = await start();
-    const second = new HttpEdge(new FakeBroker().parts(OPEN), { ...OPTIONS, port });
+    const second = new HttpServer(new FakeBroker().parts(OPEN), { ...OPTIONS, port });
     await expect(second.listen()).rejects.toMatchObject({
       code: 'conflict',
       message: expect.stringContaining('http.port') as unknown,

@@ -8,8 +8,8 @@ import type { JetStreamLogOptions } from '../../src/log/jetstream/jetstream-log.
 import type { JetStreamLog } from '../../src/log/jetstream/jetstream-log.ts';
 import { tasksSubject } from '../../src/log/jetstream/provision.ts';
 import type { Append, Log, Reading } from '../../src/log/log.ts';
-import { natsFault } from '../../src/nats/errors.ts';
-import { NatsFigures } from '../../src/nats/metrics.ts';
+import { fromNatsError } from '../../src/nats/errors.ts';
+import { NatsMetrics } from '../../src/nats/metrics.ts';
 import type { LogFields } from '../../src/std/logger.ts';
 import { silent } from '../../src/std/logger.ts';
 import { CERTIFICATE, KEY } from '../support/certificate.ts';
@@ -75,7 +75,7 @@ async function patiently<T>(run: () => Promise<T>): Promise<T> {
     try {
       return await run();
     } catch (error) {
-      if (!['unavailable', 'precondition'].includes(natsFault(error, 'waiting').code)) throw error;
+      if (!['unavailable', 'precondition'].includes(fromNatsError(error, 'waiting').code)) throw error;
       await pause(200);
     }
   }
@@ -382,7 +382,7 @@ describe('a log that reads what it appends', () => {
     ['needs no answers: the records say that they are stored', 'interval', 0],
     ['waits for the answers if they promise a flush', 'always', 3],
   ] as const)('%s', async (_, sync, count) => {
-    const figures = new NatsFigures();
+    const figures = new NatsMetrics();
     // Its time stands still, so that it never finds a record late.
     const log = await open(await serve(), { sync, figures, clock: new VirtualClock() });
     await reading(log);
@@ -455,7 +455,7 @@ describe('what NATS holds', () => {
     const prefix = 'backlog';
     const before = await open(server, { prefix });
     for (let record = 0; record < 16; record++) await append(before, 0, tasks('x'.repeat(2 ** 18)));
-    const figures = new NatsFigures();
+    const figures = new NatsMetrics();
     const log = await open(server, { prefix, figures });
     const recorder = new Recorder();
     log.read(0, 1, recorder);

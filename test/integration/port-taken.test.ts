@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { loadConfig } from '../../src/config/load.ts';
-import { startEmbedded } from '../../src/server/server.ts';
+import { startServer } from '../../src/server/server.ts';
 import { silent } from '../../src/std/logger.ts';
 import { freePort } from '../support/nats-server.ts';
 
@@ -18,7 +18,7 @@ test.each(['grpc-port', 'http-port', 'http-private-port'])(
     const port = String((other.address() as AddressInfo).port);
     const start = (flags: Record<string, string>) => {
       const all = { 'data-dir': dir, 'grpc-port': '0', 'http-port': http, ...flags };
-      return startEmbedded(loadConfig({ env: {}, flags: all }).config, silent);
+      return startServer(loadConfig({ env: {}, flags: all }).config, silent);
     };
     try {
       await expect(start({ [taken]: port })).rejects.toMatchObject({ code: 'conflict' });

@@ -10,7 +10,7 @@ import { OperatorMetrics } from '../../operator/obs/metrics.ts';
 import type { Hub } from '../../src/client/index.ts';
 import { Admin, connect, PermanentError } from '../../src/client/index.ts';
 import { systemClock } from '../../src/std/system.ts';
-import { Broker as BrokerService } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Broker as BrokerDescriptor } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ClientFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { serviceDefinition } from '../../src/wire/native/service.ts';
 import { CERTIFICATE, KEY } from '../support/certificate.ts';
@@ -249,7 +249,7 @@ export class Landscape {
 
   #open(address: string) {
     const client = new Client(address, credentials.createInsecure(), { 'grpc.use_local_subchannel_pool': 1 });
-    const { path, requestSerialize, responseDeserialize } = serviceDefinition(BrokerService).connect;
+    const { path, requestSerialize, responseDeserialize } = serviceDefinition(BrokerDescriptor).connect;
     return { client, call: client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize) };
   }
 

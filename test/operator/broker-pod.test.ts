@@ -6,13 +6,13 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { CONFIG_FILE } from '../../operator/plan/resources/broker-config.ts';
 import { plan } from '../../operator/plan/plan.ts';
-import { HttpPods } from '../../operator/controller/broker-client.ts';
+import { HttpBrokerClient } from '../../operator/controller/broker-client.ts';
 import type { PodAddress } from '../../operator/controller/broker-client.ts';
 import { connect } from '../../src/client/index.ts';
 import { loadConfig } from '../../src/config/load.ts';
 import { accessWarnings } from '../../src/auth/warnings.ts';
-import { startEmbedded } from '../../src/server/server.ts';
-import type { Embedded } from '../../src/server/server.ts';
+import { startServer } from '../../src/server/server.ts';
+import type { RunningServer } from '../../src/server/server.ts';
 import { silent } from '../../src/std/logger.ts';
 import { cluster, unmade } from './plan/support.ts';
 
@@ -23,7 +23,7 @@ interface Container {
 }
 
 const PRE_STOP = join(import.meta.dirname, '../../src/cli/pre-stop.ts');
-const pods = new HttpPods({ timeoutMs: 60_000 });
+const pods = new HttpBrokerClient({ timeoutMs: 60_000 });
 const { signal } = new AbortController();
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-broker-pod-'));
@@ -43,13 +43,13 @@ const env = Object.fromEntries(
   ),
 );
 
-let broker: Embedded;
+let broker: RunningServer;
 let address: PodAddress;
 
 beforeAll(async () => {
   writeFileSync(file, (ofBrokers('ConfigMap')['data'] as Record<string, string>)[CONFIG_FILE]!);
   const flags = { grpcHost: '127.0.0.1', grpcPort: 0, httpHost: '127.0.0.1', httpPort: 0, dataLog: 'memory' };
-  broker = await startEmbedded(loadConfig({ file, env, flags }).config, silent);
+  broker = await startServer(loadConfig({ file, env, flags }).config, silent);
   address = { ip: '127.0.0.1', port: broker.httpPort, token: secret('admin-token') };
 });
 

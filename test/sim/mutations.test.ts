@@ -4,23 +4,23 @@
  * A bug is planted by replacing a method of a class for as long as the worlds run; nothing in `src` knows of it.
  */
 import { describe, expect, test } from '@jest/globals';
-import { Applier } from '../../src/broker/owner/replay.ts';
+import { Replayer } from '../../src/broker/owner/replay.ts';
 import { Broadcasts } from '../../src/broker/owner/broadcasts.ts';
-import { Effects } from '../../src/broker/owner/state-machine.ts';
+import { StateMachine } from '../../src/broker/owner/state-machine.ts';
 import type { Checkpoint } from '../../src/broker/owner/checkpoint.ts';
 import { Consumer } from '../../src/broker/owner/consumer.ts';
-import { Endings } from '../../src/broker/owner/transitions.ts';
-import { Forwarder } from '../../src/broker/owner/outbox-relay.ts';
-import { Holders } from '../../src/broker/owner/lease-table.ts';
+import { Transitions } from '../../src/broker/owner/transitions.ts';
+import { OutboxRelay } from '../../src/broker/owner/outbox-relay.ts';
+import { LeaseTable } from '../../src/broker/owner/lease-table.ts';
 import type { Waiter } from '../../src/broker/owner/journal.ts';
 import { Journal } from '../../src/broker/owner/journal.ts';
-import { KnownTasks } from '../../src/broker/tasks/duplicate-check.ts';
+import { DuplicateCheck } from '../../src/broker/tasks/duplicate-check.ts';
 import { Owner } from '../../src/broker/owner/owner.ts';
-import { Parcels } from '../../src/broker/owner/outbox-writer.ts';
+import { OutboxWriter } from '../../src/broker/owner/outbox-writer.ts';
 import { Schedules } from '../../src/broker/owner/schedules.ts';
 import { Throttling } from '../../src/broker/owner/throttling.ts';
-import { Trials } from '../../src/broker/owner/poison-detector.ts';
-import { Batches } from '../../src/core/shard/retained-records.ts';
+import { PoisonDetector } from '../../src/broker/owner/poison-detector.ts';
+import { RetainedRecords } from '../../src/core/shard/retained-records.ts';
 import { Dedup } from '../../src/core/shard/dedup.ts';
 import { Outbox } from '../../src/core/shard/outbox.ts';
 import { ReadyQueues } from '../../src/core/shard/ready-queues.ts';
@@ -83,16 +83,20 @@ const BUGS: Record<string, () => () => void> = {
       self.incarnation = -1;
     }),
   'the log is cut past a result that was not forwarded': () => replace(Outbox, 'oldest', () => Infinity),
-  'the log is cut past a live task': () => replace(Batches, 'oldest', () => NONE),
+  'the log is cut past a live task': () => replace(RetainedRecords, 'oldest', () => NONE),
   'a duplicate is not dropped in the log': () => replace(Owner, 'duplicate', () => undefined),
   'a lease that has ended can be completed again': () =>
-    replace(Holders, 'open', (self: Insides, _, [lease]: [{ order: number; tag: number; slot: number }]) => {
-      const slot = self.state.find(lease.order, lease.tag, lease.slot);
-      if (slot === NONE) throw new HubError('precondition', 'it has ended');
-      return slot;
-    }),
+    replace(
+      LeaseTable,
+      'open',
+      (self: Insides, _, [lease]: [{ order: number; tag: number; slot: number }]) => {
+        const slot = self.state.find(lease.order, lease.tag, lease.slot);
+        if (slot === NONE) throw new HubError('precondition', 'it has ended');
+        return slot;
+      },
+    ),
   'a result is posted in another record than its decision': () =>
-    replace(Parcels, 'answer', (self: Insides, original, args) => {
+    replace(OutboxWriter, 'answer', (self: Insides, original, args) => {
       const { journal } = self.options;
       journal.after(() => {
         original(...args);
@@ -100,7 +104,7 @@ const BUGS: Record<string, () => () => void> = {
       });
     }),
   'a kept result is written in another record than the end of its task': () =>
-    replace(Parcels, 'keep', (self: Insides, original, args) => {
+    replace(OutboxWriter, 'keep', (self: Insides, original, args) => {
       const { journal } = self.options;
       const { record } = journal;
       record.copy = (task, entry) =>
@@ -136,18 +140,22 @@ const BUGS: Record<string, () => () => void> = {
       if (rest[2] === true) self.tasks.attempts[slot]!++;
     }),
   'attempts are never used up': () =>
-    replace(Endings, 'giveUp', (self: Endings, original, args: [number, string, string, number]) => {
-      if (args[1] === 'attempts') self.giveBack(args[0], args[3], args[3] + 60, true);
-      else original(...args);
-    }),
+    replace(
+      Transitions,
+      'deadLetter',
+      (self: Transitions, original, args: [number, string, string, number]) => {
+        if (args[1] === 'attempts') self.requeue(args[0], args[3], args[3] + 60, true);
+        else original(...args);
+      },
+    ),
   'a number of the outbox is used again': () =>
-    replace(Parcels, 'next', (self: Insides, original, [destination, now]: [number, number]) => {
+    replace(OutboxWriter, 'next', (self: Insides, original, [destination, now]: [number, number]) => {
       const before = self.options.state.outbox.issued(destination);
       if (self.issued[destination] !== undefined || before === 0) return original(destination, now);
       return (self.issued[destination] = before);
     }),
   'a parcel counts as forwarded before it is': () =>
-    replace(Forwarder, 'pump', (self: { options: { forward: Method } }, original, args) => {
+    replace(OutboxRelay, 'pump', (self: { options: { forward: Method } }, original, args) => {
       const { forward } = self.options;
       const hasty = (...[destination, source, parcels, done]: unknown[]): void => {
         forward(...([destination, source, parcels, () => {}] as never[]));
@@ -173,8 +181,10 @@ const BUGS: Record<string, () => () => void> = {
       },
     );
     // Else the owner would be asked, and tell the truth.
-    const unasked = replace(KnownTasks, 'ask', (_, _original, [, , answer]: [number, Uint32Array, Method]) =>
-      answer(...([undefined, []] as never[])),
+    const unasked = replace(
+      DuplicateCheck,
+      'ask',
+      (_, _original, [, , answer]: [number, Uint32Array, Method]) => answer(...([undefined, []] as never[])),
     );
     return () => {
       lying();
@@ -196,7 +206,7 @@ const BUGS: Record<string, () => () => void> = {
       },
     ),
   'credit is not looked at': () => replace(Consumer, 'window', () => 1000),
-  'a holder is not told of a cancellation': () => replace(Holders, 'abort', () => undefined),
+  'a holder is not told of a cancellation': () => replace(LeaseTable, 'abort', () => undefined),
   'the second task of a mailbox goes first': () =>
     replace(
       ReadyQueues,
@@ -216,7 +226,7 @@ const BUGS: Record<string, () => () => void> = {
       original(mailboxes.slice(1), ...rest),
     ),
   'dead letters are revived as they died': () =>
-    replace(Effects, 'revive', (self: Insides, original, [order, tag, hint]: number[]) => {
+    replace(StateMachine, 'revive', (self: Insides, original, [order, tag, hint]: number[]) => {
       const slot = self.state.find(order!, tag!, hint);
       const attempts = slot === NONE ? 0 : self.state.tasks.attempts[slot]!;
       original(order, tag, hint);
@@ -226,7 +236,7 @@ const BUGS: Record<string, () => () => void> = {
     replace(
       Broadcasts,
       'waited',
-      (self: { readonly options: { readonly endings: Endings } }, _, [slot]: [number]) =>
+      (self: { readonly options: { readonly endings: Transitions } }, _, [slot]: [number]) =>
         self.options.endings.finishSilently(slot, Outcome.delivered, 0),
     ),
   'how tasks ended is forgotten when the log is cut': () =>
@@ -236,13 +246,13 @@ const BUGS: Record<string, () => () => void> = {
   'the log is cut past what lived when the checkpoint was made': () =>
     replace(ShardState, 'floor', (self: ShardState) => self.sequence + 1),
   'what came before a checkpoint is judged as if it came behind it': () =>
-    replace(Applier, 'checkpointIn', (_, original, args) => {
+    replace(Replayer, 'checkpointIn', (_, original, args) => {
       const checkpoint = original(...args) as Checkpoint | undefined;
       return checkpoint && { ...checkpoint, sequence: Infinity };
     }),
   'leases are never written': () => replace(Journal, 'lease', () => undefined),
   'who comes back late has a new delivery, according to the log': () =>
-    replace(Effects, 'lease', (_, original, args) => original(...args.slice(0, 4), false)),
+    replace(StateMachine, 'lease', (_, original, args) => original(...args.slice(0, 4), false)),
   'who comes back late gets what it has handed back': () =>
     replace(ShardState, 'release', (self: ShardState, original, args: [number, ...unknown[]]) => {
       original(...args);
@@ -252,16 +262,16 @@ const BUGS: Record<string, () => () => void> = {
 
 /** Bugs that only show when tasks kill their workers. */
 const POISON: typeof BUGS = {
-  'a worker gets all suspects at a time': () => replace(Trials, 'accepts', () => true),
-  'innocent tasks are blamed, too': () => replace(Trials, 'end', () => undefined),
+  'a worker gets all suspects at a time': () => replace(PoisonDetector, 'accepts', () => true),
+  'innocent tasks are blamed, too': () => replace(PoisonDetector, 'end', () => undefined),
   'suspects are forgotten': () =>
-    replace(Endings, 'giveBack', (_, original, args) => original(...args.slice(0, 4), 0)),
+    replace(Transitions, 'requeue', (_, original, args) => original(...args.slice(0, 4), 0)),
 };
 
 /** Bugs that only show when tasks repeat. */
 const SCHEDULES: typeof BUGS = {
   'a run is in another record than the next time': () =>
-    replace(Parcels, 'send', (self: Insides, original, args) => {
+    replace(OutboxWriter, 'send', (self: Insides, original, args) => {
       const { journal } = self.options;
       journal.after(() => {
         original(...args);
@@ -269,7 +279,7 @@ const SCHEDULES: typeof BUGS = {
       });
     }),
   'after a restart it repeats as before it was changed': () =>
-    replace(Effects, 'isOutdated', (self: { readonly applied: object }, original, args) => {
+    replace(StateMachine, 'isOutdated', (self: { readonly applied: object }, original, args) => {
       const isReplay = self.applied.constructor === Object;
       return !isReplay && original(...args);
     }),

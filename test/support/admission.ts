@@ -1,22 +1,22 @@
 import type { Broker } from '../../src/broker/broker.ts';
-import type { Admission } from '../../src/auth/access-control.ts';
-import type { TaskFinder } from '../../src/api/tasks/lookup.ts';
+import type { Caller } from '../../src/auth/access-control.ts';
+import type { TaskLookup } from '../../src/api/tasks/lookup.ts';
 import { ANONYMOUS } from '../../src/auth/policy/principal.ts';
-import { Names } from '../../src/wire/native/namespace-mapper.ts';
-import { Rights } from '../../src/auth/policy/permissions.ts';
+import { NamespaceMapper } from '../../src/wire/native/namespace-mapper.ts';
+import { Permissions } from '../../src/auth/policy/permissions.ts';
 
-const rights = Rights.of(ANONYMOUS, undefined);
+const rights = Permissions.of(ANONYMOUS, undefined);
 
 /** Admits a caller to everything that agents may do, for tests that are not about access. */
-export const ANYBODY: Admission = {
-  names: Names.of(''),
-  apart: false,
+export const ANYBODY: Caller = {
+  names: NamespaceMapper.of(''),
+  isolated: false,
   principal: ANONYMOUS,
   peer: 'test',
   actor: { who: 'anonymous', peer: 'test' },
-  rights,
-  judged: () => rights,
-  stands: () => true,
+  permissions: rights,
+  currentPermissions: () => rights,
+  isStillValid: () => true,
   require() {},
   refuse(refusal) {
     throw refusal;
@@ -25,7 +25,7 @@ export const ANYBODY: Admission = {
 };
 
 /** Cancels tasks for that caller. */
-export function finderOf(broker: Broker): Pick<TaskFinder, 'cancel'> {
+export function finderOf(broker: Broker): Pick<TaskLookup, 'cancel'> {
   return {
     cancel: ({ mailbox, taskId, reason }, _by, done) => broker.cancel(mailbox, taskId, reason, done),
   };

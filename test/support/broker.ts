@@ -7,8 +7,8 @@ import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { afterAll, afterEach, beforeAll } from '@jest/globals';
 import { configSchema } from '../../src/config/schema.ts';
-import type { Embedded } from '../../src/server/server.ts';
-import { startEmbedded } from '../../src/server/server.ts';
+import type { RunningServer } from '../../src/server/server.ts';
+import { startServer } from '../../src/server/server.ts';
 import { silent } from '../../src/std/logger.ts';
 import { identityMethod, pathOf, serviceDefinition } from '../../src/wire/native/service.ts';
 import { Inbox } from './inbox.ts';
@@ -56,19 +56,19 @@ export function sharedBroker(): { readonly broker: TestBroker } {
 export class TestBroker {
   readonly dir = mkdtempSync(join(tmpdir(), 'agenthub-test-'));
   private readonly settings: Settings;
-  private running: Embedded | undefined;
+  private running: RunningServer | undefined;
   private connection: Client | undefined;
 
   constructor(settings: Settings) {
     this.settings = settings;
   }
 
-  get embedded(): Embedded {
+  get embedded(): RunningServer {
     if (!this.running) throw new Error('the broker does not run');
     return this.running;
   }
 
-  get broker(): Embedded['broker'] {
+  get broker(): RunningServer['broker'] {
     return this.embedded.broker;
   }
 
@@ -99,7 +99,7 @@ export class TestBroker {
       session: { timeoutMs: '10m', ...section('session') },
       stop: { deadlineMs: '300ms', ...section('stop') },
     });
-    this.running = await startEmbedded(config, silent);
+    this.running = await startServer(config, silent);
   }
 
   async stop(): Promise<void> {

@@ -9,7 +9,7 @@ import type { KubeObject } from '../../operator/api/object.ts';
 import type { Kube } from '../../operator/kube/kube.ts';
 import type { DrainAnswer, PodObject } from '../../operator/plan/pod-view.ts';
 import { formatTime } from '../../operator/plan/format.ts';
-import type { PodAddress, Pods } from '../../operator/controller/broker-client.ts';
+import type { PodAddress, BrokerClient } from '../../operator/controller/broker-client.ts';
 import { POD, STATEFUL_SET } from './kube-objects.ts';
 
 interface Template {
@@ -57,7 +57,7 @@ export const BROKEN = 'broken';
  * Plays what an API server without nodes lacks: pods of StatefulSets start, become ready and end, and the brokers in
  * them share their shards, and hand them over when they are drained.
  */
-export class FakeWorkloads implements Pods {
+export class FakeWorkloads implements BrokerClient {
   readonly history: History = { lossy: [], mostAway: 0 };
   /** Tasks per second of each shard. */
   load = 0;

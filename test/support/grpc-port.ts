@@ -1,5 +1,5 @@
 import type { GrpcOptions, GrpcParts, Service } from '../../src/transport/grpc/server.ts';
-import { GrpcEdge } from '../../src/transport/grpc/server.ts';
+import { GrpcServer } from '../../src/transport/grpc/server.ts';
 import { silent } from '../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../src/std/system.ts';
 
@@ -8,8 +8,8 @@ export async function grpcPort(
   services: readonly Service[] = [],
   options: Partial<GrpcOptions> = {},
   parts: Partial<GrpcParts> = {},
-): Promise<{ readonly port: number; readonly edge: GrpcEdge } & AsyncDisposable> {
-  const edge = new GrpcEdge(
+): Promise<{ readonly port: number; readonly edge: GrpcServer } & AsyncDisposable> {
+  const edge = new GrpcServer(
     services,
     {
       clock: systemClock,

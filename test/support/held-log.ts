@@ -1,6 +1,6 @@
 import type { Append, Extent, Fill, Log, Reading } from '../../src/log/log.ts';
 import { HubError } from '../../src/std/errors.ts';
-import { type Posting, readOwner } from '../../src/wire/records/owner-record.ts';
+import { type OutboxMessageFields, readOwner } from '../../src/wire/records/owner-record.ts';
 import { TextCache } from '../../src/wire/codec/text-cache.ts';
 
 type Done = Parameters<Log['append']>[2];
@@ -87,13 +87,13 @@ export function operations(record: Uint8Array): string[] {
 }
 
 /** The postings of an owner record. */
-export function postings(record: Uint8Array): Posting[] {
+export function postings(record: Uint8Array): OutboxMessageFields[] {
   return read(record).posted;
 }
 
-function read(record: Uint8Array): { said: string[]; posted: Posting[] } {
+function read(record: Uint8Array): { said: string[]; posted: OutboxMessageFields[] } {
   const said: string[] = [];
-  const posted: Posting[] = [];
+  const posted: OutboxMessageFields[] = [];
   const note =
     (name: string) =>
     (...details: readonly unknown[]): void => {

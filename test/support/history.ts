@@ -1,4 +1,4 @@
-import { Applier } from '../../src/broker/owner/replay.ts';
+import { Replayer } from '../../src/broker/owner/replay.ts';
 import { IGNORED } from '../../src/broker/owner/state-machine.ts';
 import { writeCheckpoint } from '../../src/broker/owner/checkpoint.ts';
 import { copySlot } from '../../src/broker/owner/compactor.ts';
@@ -31,7 +31,7 @@ interface Stored {
 /** A state, and the applier that makes it from a shard's log. */
 interface Read {
   readonly state: ShardState;
-  readonly applier: Applier;
+  readonly applier: Replayer;
 }
 
 /**
@@ -82,7 +82,7 @@ export class History {
 
   private reader(): Read {
     const state = new ShardState(SHARDS, this.knownIds);
-    return { state, applier: new Applier(state, this.known, KEY) };
+    return { state, applier: new Replayer(state, this.known, KEY) };
   }
 
   private read(): Read {
@@ -226,7 +226,7 @@ export class History {
 
   /** Cuts the log where the state allows it, after one more record of the owner. */
   private cut(): void {
-    const cut = this.owner.state.cut();
+    const cut = this.owner.state.truncationPoint();
     this.decisions();
     this.retained = this.retained.filter(({ sequence }) => sequence >= cut);
   }

@@ -1,7 +1,7 @@
 import { Audit } from '../../src/auth/audit.ts';
-import type { LockOptions } from '../../src/auth/authenticator.ts';
-import { Lock } from '../../src/auth/authenticator.ts';
-import { Door } from '../../src/auth/access-control.ts';
+import type { AuthenticatorOptions } from '../../src/auth/authenticator.ts';
+import { Authenticator } from '../../src/auth/authenticator.ts';
+import { AccessControl } from '../../src/auth/access-control.ts';
 import { listedTokens } from '../../src/auth/tokens.ts';
 import { Metrics } from '../../src/obs/metrics.ts';
 import type { Logger } from '../../src/std/logger.ts';
@@ -9,21 +9,21 @@ import { silent } from '../../src/std/logger.ts';
 import { systemClock } from '../../src/std/system.ts';
 import type { Policy } from '../../src/auth/policy/policy.ts';
 
-/** What a test can set of a {@link Lock}. */
+/** What a test can set of a {@link Authenticator}. */
 export interface LockSettings {
   readonly tokens?: readonly string[];
   readonly adminTokens?: readonly string[];
-  readonly issuers?: LockOptions['issuers'];
-  readonly certificates?: LockOptions['certificates'];
+  readonly issuers?: AuthenticatorOptions['issuers'];
+  readonly certificates?: AuthenticatorOptions['certificates'];
   readonly insecure?: boolean;
 }
 
 /** A lock with these settings. */
-export function lockOf(settings: LockSettings): Lock {
+export function lockOf(settings: LockSettings): Authenticator {
   const { tokens = [], adminTokens = [], issuers = [], certificates = 'none', insecure = false } = settings;
   const agents = [listedTokens(tokens, 'agent')];
   const admins = [listedTokens(adminTokens, 'admin')];
-  return new Lock({
+  return new Authenticator({
     tokens: () => agents,
     adminTokens: () => admins,
     issuers,
@@ -34,10 +34,10 @@ export function lockOf(settings: LockSettings): Lock {
 }
 
 /** A door with such a lock, and a policy. */
-export function doorOf(settings: LockSettings, policy?: Policy, logger: Logger = silent): Door {
+export function doorOf(settings: LockSettings, policy?: Policy, logger: Logger = silent): AccessControl {
   const metrics = new Metrics({ clock: systemClock, taskTypes: 1 });
-  return new Door({
-    lock: lockOf(settings),
+  return new AccessControl({
+    authenticator: lockOf(settings),
     audit: new Audit(logger, metrics, systemClock),
     policy: () => policy,
   });

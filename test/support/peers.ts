@@ -1,5 +1,5 @@
-import type { Claim, Cluster, Member, Vitals } from '../../src/cluster/cluster.ts';
-import type { Answerer, Peers } from '../../src/cluster/peers.ts';
+import type { Claim, Cluster, Member, LoadReport } from '../../src/cluster/cluster.ts';
+import type { RpcHandler, Peers } from '../../src/cluster/peers.ts';
 import type { Pools } from '../../src/core/placement/pools.ts';
 import { NO_RULES } from '../../src/core/placement/pools.ts';
 import type { Clock } from '../../src/std/clock.ts';
@@ -52,7 +52,7 @@ export class Neighbour implements Peers {
   /** The questions that it has received, in order. */
   readonly heard: string[] = [];
   readonly cluster: Cluster;
-  private readonly answerers = new Map<string, Answerer>();
+  private readonly answerers = new Map<string, RpcHandler>();
   private readonly hood: Neighbourhood;
 
   constructor(id: string, hood: Neighbourhood) {
@@ -63,7 +63,7 @@ export class Neighbour implements Peers {
       self: id,
       members: () => live().map((one) => memberOf(one.id)),
       isLive: (broker: string) => live().some((one) => one.id === broker),
-      vitals: () => undefined as Vitals | undefined,
+      vitals: () => undefined as LoadReport | undefined,
       heardSince: () => -Infinity,
       layout: () => ({ pools: hood.pools, rules: NO_RULES }),
       assigned: () => undefined,
@@ -76,7 +76,7 @@ export class Neighbour implements Peers {
     return this.owners.get(shard);
   }
 
-  answer(question: string, answerer: Answerer): void {
+  answer(question: string, answerer: RpcHandler): void {
     this.answerers.set(question, answerer);
   }
 

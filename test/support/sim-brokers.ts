@@ -4,10 +4,10 @@ import { Broker } from '../../src/broker/broker.ts';
 import { BusPeers } from '../../src/cluster/bus-peers.ts';
 import { Links } from '../../src/cluster/links.ts';
 import { Membership } from '../../src/cluster/membership.ts';
-import { SessionsDoor } from '../../src/api/sessions/acceptor.ts';
-import type { Admission } from '../../src/auth/access-control.ts';
+import { SessionAcceptor } from '../../src/api/sessions/acceptor.ts';
+import type { Caller } from '../../src/auth/access-control.ts';
 import type { Connection } from '../../src/api/sessions/acceptor.ts';
-import { Tenants } from '../../src/api/quotas/namespace-quotas.ts';
+import { NamespaceQuotas } from '../../src/api/quotas/namespace-quotas.ts';
 import { MemoryLog } from '../../src/log/memory.ts';
 import { Metrics } from '../../src/obs/metrics.ts';
 import type { HubError } from '../../src/std/errors.ts';
@@ -77,7 +77,7 @@ export class SimBrokers {
 /** One of the brokers of {@link SimBrokers}. */
 export class SimBroker {
   readonly broker: Broker;
-  readonly door: SessionsDoor;
+  readonly door: SessionAcceptor;
   /** The warnings that its door has logged. */
   readonly warnings: object[] = [];
 
@@ -134,8 +134,8 @@ export class SimBroker {
         throw error;
       },
     });
-    const tenants = new Tenants({ broker: this.broker, clock, namespaces: () => namespaces });
-    this.door = new SessionsDoor({
+    const tenants = new NamespaceQuotas({ broker: this.broker, clock, namespaces: () => namespaces });
+    this.door = new SessionAcceptor({
       tenants,
       finder: finderOf(this.broker),
       broker: this.broker,
@@ -174,7 +174,7 @@ export class SimClient {
   reads = true;
   private readonly connection: Connection;
 
-  constructor(door: SessionsDoor, first: Saying, admission: Admission) {
+  constructor(door: SessionAcceptor, first: Saying, admission: Caller) {
     this.connection = door.enter(
       {
         peer: 'test',

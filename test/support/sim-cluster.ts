@@ -1,4 +1,4 @@
-import type { ClusterListener, Vitals } from '../../src/cluster/cluster.ts';
+import type { ClusterListener, LoadReport } from '../../src/cluster/cluster.ts';
 import type { MembershipOptions } from '../../src/cluster/membership.ts';
 import { Membership } from '../../src/cluster/membership.ts';
 import type { HubError } from '../../src/std/errors.ts';
@@ -15,7 +15,14 @@ import { SimStore } from './sim-store.ts';
 /** Numbers of shards by broker. */
 type Counts = Partial<Record<'a' | 'b' | 'c' | 'd', number>>;
 
-const IDLE: Vitals = { loadScore: 0, agents: 0, sessions: 0, tasksPerSecond: 0, full: [], recipients: [] };
+const IDLE: LoadReport = {
+  loadScore: 0,
+  agents: 0,
+  sessions: 0,
+  tasksPerSecond: 0,
+  full: [],
+  recipients: [],
+};
 
 /** Memberships of many brokers on one virtual clock. */
 export class SimCluster {

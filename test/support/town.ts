@@ -1,10 +1,10 @@
 import { Cancellations } from '../../src/broker/tasks/cancel.ts';
-import { factsOf } from '../../src/broker/owner/task-fields.ts';
+import { fieldsOf } from '../../src/broker/owner/task-fields.ts';
 import { Ingress } from '../../src/broker/ingress/ingress.ts';
 import { Owner } from '../../src/broker/owner/owner.ts';
 import { Router } from '../../src/broker/rpc/router.ts';
-import { Ticket } from '../../src/broker/ingress/batch-ack.ts';
-import { Atlas } from '../../src/core/placement/shard-map.ts';
+import { BatchAck } from '../../src/broker/ingress/batch-ack.ts';
+import { ShardMap } from '../../src/core/placement/shard-map.ts';
 import type { PlacementRule } from '../../src/core/placement/rules.ts';
 import type { Pools } from '../../src/core/placement/pools.ts';
 import { State } from '../../src/core/shard/task-table.ts';
@@ -61,7 +61,7 @@ export class Town {
       level: () => 2,
       checkDuplicates: (_shard, _entries, done) => done([]),
       fullness: {
-        crammed: () => undefined,
+        logFull: () => undefined,
         full: () => undefined,
         known: (_shard, hashes, answer) =>
           answer(
@@ -76,8 +76,8 @@ export class Town {
     for (let shard = 0; shard < SHARDS; shard++) this.start(shard);
   }
 
-  private atlas(): Atlas {
-    return new Atlas({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
+  private atlas(): ShardMap {
+    return new ShardMap({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
   }
 
   /** An owner begins with what the log holds. */
@@ -103,7 +103,7 @@ export class Town {
 
   publish(...tasks: readonly Partial<TaskFields>[]): void {
     const { bytes, ranges } = batchOf(...tasks.map(taskBytes));
-    const ticket = new Ticket(tasks.length, () => {});
+    const ticket = new BatchAck(tasks.length, () => {});
     this.ingress.publish(bytes, ranges, { origin: '', ticket, assigned() {}, recipients() {} });
     this.clock.advance(5);
   }
@@ -129,7 +129,7 @@ export class Town {
     for (const owner of this.owners) {
       const { tasks } = owner.state;
       for (const slot of [...tasks.slots()])
-        if (factsOf(owner.state, slot).id === id)
+        if (fieldsOf(owner.state, slot).id === id)
           owner.endings.expire(slot, 'retention', 'nobody took it', this.clock.now());
     }
     this.clock.advance(5);
@@ -140,7 +140,7 @@ export class Town {
     for (const owner of this.owners) {
       const { tasks } = owner.state;
       for (const slot of [...tasks.slots()])
-        if (factsOf(owner.state, slot).id === id)
+        if (fieldsOf(owner.state, slot).id === id)
           owner.endings.succeed(slot, 'ann', undefined, this.clock.now());
     }
     this.clock.advance(5);
@@ -157,7 +157,7 @@ export class Town {
       mailboxOf: (whole) => {
         const hash = new Uint32Array(4);
         taskHash(owners[0]!.idKey, whole, id, hash);
-        return edge.laneOf(whole, hash[1]!);
+        return edge.partitionOf(whole, hash[1]!);
       },
       shardOf: (at) => edge.shardOf(at),
     });
@@ -179,7 +179,7 @@ export class Town {
       const { tasks, mailboxes } = owner.state;
       const slots = [...tasks.slots()].sort((a, b) => tasks.order[a]! - tasks.order[b]!);
       return slots.map((slot) => ({
-        id: factsOf(owner.state, slot).id,
+        id: fieldsOf(owner.state, slot).id,
         mailbox: mailboxes.name(tasks.mailbox[slot]!),
         shard: owner.shard,
         dead: tasks.state[slot] === State.dead,

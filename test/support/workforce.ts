@@ -2,7 +2,7 @@ import { deepEqual } from 'node:assert/strict';
 import type { Consumer, Sink } from '../../src/broker/owner/consumer.ts';
 import { Owner } from '../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../src/log/memory.ts';
-import type { TaskFacts } from '../../src/wire/native/task-scan.ts';
+import type { TaskFields } from '../../src/wire/native/task-scan.ts';
 import { taskFacts } from '../../src/wire/native/task-scan.ts';
 import type { LeaseName } from '../../src/wire/native/lease.ts';
 import { nameOf } from '../../src/wire/native/lease.ts';
@@ -18,7 +18,7 @@ export class Workforce {
   /** What it holds, oldest first. */
   readonly leases: LeaseName[] = [];
   /** All that it has got, in order. */
-  readonly delivered: TaskFacts[] = [];
+  readonly delivered: TaskFields[] = [];
   readonly workers: Consumer[] = [];
   owner: Owner;
   private readonly clock = new VirtualClock();

@@ -24,7 +24,10 @@ const MAX_KEPT = 100;
  * What was remembered, without entries from the future. A clock that was ahead has written them, and until that time
  * has come, they would keep the number of brokers from changing.
  */
-export function believable(history: ScalingStatus | undefined, now: number): ScalingStatus | undefined {
+export function dropFutureEntries(
+  history: ScalingStatus | undefined,
+  now: number,
+): ScalingStatus | undefined {
   const { recommendations = [], changes = [] } = history ?? {};
   const past = ({ time }: { readonly time: string }): boolean => (parseTime(time) ?? 0) <= now;
   if (history === undefined || [...recommendations, ...changes].every(past)) return history;
@@ -89,7 +92,7 @@ export function limited(
 }
 
 /** What to remember. Returns `history` itself if there is no new need, no change, and no first load figures. */
-export function remembered(
+export function updateHistory(
   history: ScalingStatus | undefined,
   decision: Moment & {
     readonly replicas: number;

@@ -2,7 +2,7 @@ import type { Capacity } from '../../../src/wire/documents/capacity.ts';
 import type { AutoscalingSpec } from '../../api/spec.ts';
 import type { ScalingStatus } from '../../api/status.ts';
 import { busiest, worst } from './shard-balance.ts';
-import { believable, limited, remembered, stabilized } from './behavior.ts';
+import { dropFutureEntries, limited, updateHistory, stabilized } from './behavior.ts';
 import { amount } from '../format.ts';
 
 /** What is known about the load of a broker. */
@@ -88,7 +88,7 @@ const BACKLOG_SHARE = 0.9;
  */
 export function decideScale(input: ScaleInput): ScaleDecision {
   const { now, spec, pool, current } = input;
-  const history = believable(input.history, now);
+  const history = dropFutureEntries(input.history, now);
   const view = look(input);
   const bounds = { min: pool.minReplicas, max: Math.min(pool.maxReplicas, mostBrokers(pool)) };
   const within = (replicas: number): number => Math.max(bounds.min, Math.min(bounds.max, replicas));
@@ -101,7 +101,7 @@ export function decideScale(input: ScaleInput): ScaleDecision {
     hot: view.hot,
     stale: view.stale,
     ...rest,
-    history: remembered(history, { now, spec, current, ...rest, metrics: [...(rest.metrics ?? [])] }),
+    history: updateHistory(history, { now, spec, current, ...rest, metrics: [...(rest.metrics ?? [])] }),
   });
 
   if (current < bounds.min || current > bounds.max) {

@@ -3,7 +3,7 @@ import type { KubeObject } from '../../api/object.ts';
 import { LABEL, nameOf } from '../context.ts';
 import type { VolumeView } from '../context.ts';
 import { parseQuantity } from '../quantity.ts';
-import type { Obstacle } from '../status/conditions.ts';
+import type { Blocker } from '../status/conditions.ts';
 import { counted } from '../format.ts';
 
 /** The name of the volume in the servers' pods, which is also the prefix of the claims' names. */
@@ -17,7 +17,7 @@ export function otherServers(
   cluster: BrokerCluster,
   children: readonly KubeObject[],
   volumes: readonly VolumeView[],
-): readonly Obstacle[] {
+): readonly Blocker[] {
   const { servers = 0 } = cluster.spec.nats.managed ?? {};
   // Of an even number, one is missing, which the others can replace.
   const former = volumes.length + (volumes.length % 2 === 0 ? 1 : 0);

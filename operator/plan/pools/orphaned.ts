@@ -5,15 +5,15 @@ import type { KubeObject } from '../../api/object.ts';
 import { LABEL, nameOf } from '../context.ts';
 import type { PodView } from '../pod-view.ts';
 import type { Removal } from './pool.ts';
-import type { Obstacle } from '../status/conditions.ts';
+import type { Blocker } from '../status/conditions.ts';
 
 /** A pool that was removed from the spec, but still has brokers. */
-export interface Leftover {
+export interface OrphanedPool {
   readonly pool: string;
   /** Whether it certainly holds nothing any more. */
   readonly empty: boolean;
   /** Why it will not become empty by itself. */
-  readonly obstacle: Obstacle | undefined;
+  readonly obstacle: Blocker | undefined;
 }
 
 /** What this depends on. */
@@ -29,8 +29,8 @@ interface LeftoverInput {
 export function leftoverPools(
   { cluster, children, pods, placement }: LeftoverInput,
   moved: boolean,
-): readonly Leftover[] {
-  return leftoverSets(cluster, children).map((object): Leftover => {
+): readonly OrphanedPool[] {
+  return leftoverSets(cluster, children).map((object): OrphanedPool => {
     const set = object.metadata.name;
     const pool = object.metadata.labels?.[LABEL.pool] ?? '';
     const views = pods[pool] ?? [];
@@ -44,7 +44,7 @@ export function leftoverPools(
  * The next broker that can't say what it holds, because it was started with another admin token. One that does not
  * serve anyway comes first, and the others only while all serve.
  */
-export function deafPod(pods: readonly PodView[]): readonly Removal[] {
+export function unreachablePod(pods: readonly PodView[]): readonly Removal[] {
   if (pods.some(({ deleting }) => deleting)) return [];
   const deaf = pods.filter(({ answers }) => answers.deaf === true);
   const next = deaf.find(({ ready }) => !ready) ?? (pods.every(({ ready }) => ready) ? deaf[0] : undefined);
@@ -77,7 +77,7 @@ function holdsNothing(
   return name !== DEFAULT_POOL && told.size >= shards && [...told.values()].every((left) => left === 0);
 }
 
-function mute(spec: unknown, views: readonly PodView[], pool: string, set: string): Obstacle | undefined {
+function mute(spec: unknown, views: readonly PodView[], pool: string, set: string): Blocker | undefined {
   const { replicas } = (spec ?? {}) as { readonly replicas?: number };
   const hopeless = views.length > 0 && views.every(({ trouble }) => trouble !== undefined);
   if (replicas !== 0 && !hopeless) return undefined;

@@ -8,7 +8,7 @@ import type { PoolSpec } from '../../api/spec.ts';
 import type { BrokerClusterStatus } from '../../api/status.ts';
 import { brokerPool, shardsOf } from '../context.ts';
 import { leftoverSets } from './orphaned.ts';
-import type { Obstacle } from '../status/conditions.ts';
+import type { Blocker } from '../status/conditions.ts';
 import { counted, listed } from '../format.ts';
 
 /** What to do about the placement rules. */
@@ -19,7 +19,7 @@ export interface PlacementPlan {
   readonly inForce: boolean;
   /** Why they don't yet, if so. */
   readonly pending: string | undefined;
-  readonly obstacles: readonly Obstacle[];
+  readonly obstacles: readonly Blocker[];
   /** For the status. */
   readonly status: BrokerClusterStatus['placement'];
 }
@@ -104,8 +104,8 @@ export function wishedRules(cluster: BrokerCluster): readonly PlacementRule[] {
 }
 
 /** Reports pools that existed before with another number of shards, which can't be changed. */
-function otherShards(cluster: BrokerCluster, { pools }: PlacementDocument): readonly Obstacle[] {
-  return cluster.spec.pools.flatMap((pool): Obstacle[] => {
+function otherShards(cluster: BrokerCluster, { pools }: PlacementDocument): readonly Blocker[] {
+  return cluster.spec.pools.flatMap((pool): Blocker[] => {
     const known = pools.find(({ name }) => name === brokerPool(cluster, pool));
     const wished = shardsOf(cluster, pool);
     if (known === undefined || known.shards === wished) return [];

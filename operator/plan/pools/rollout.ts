@@ -1,5 +1,5 @@
 import { OUT_OF_MEMORY } from '../pod-view.ts';
-import type { PodView, Trouble } from '../pod-view.ts';
+import type { PodView, PodProblem } from '../pod-view.ts';
 import { counted } from '../format.ts';
 
 /** A set of pods, and their desired state. */
@@ -28,7 +28,12 @@ export type Rollout =
   | { readonly state: 'done'; readonly updated: number }
   | { readonly state: 'paused' | 'manual' | 'waiting'; readonly updated: number; readonly reason: string }
   /** The update can't continue by itself, because pods with the new revision don't work. */
-  | { readonly state: 'stuck'; readonly updated: number; readonly reason: string; readonly trouble: Trouble }
+  | {
+      readonly state: 'stuck';
+      readonly updated: number;
+      readonly reason: string;
+      readonly trouble: PodProblem;
+    }
   /** This pod is replaced next. A `useless` one is replaced at once, as it holds nothing that could be handed over. */
   | {
       readonly state: 'next';

@@ -13,7 +13,7 @@ import {
   shardsOf,
 } from '../context.ts';
 import { fingerprint } from './hash.ts';
-import { overlay } from './strategic-merge.ts';
+import { strategicMerge } from './strategic-merge.ts';
 import { child, configName } from './child.ts';
 import type { Child } from './child.ts';
 
@@ -76,8 +76,8 @@ export function configDocument(context: Context, pool: PoolSpec): Readonly<Recor
   const { config, auth, tls, monitoring } = cluster.spec;
   // `::` also stands for all IPv4 addresses, but can't be used on nodes without IPv6.
   const host = context.ipv6 === true ? '::' : '0.0.0.0';
-  const wished = overlay({ service: { environment: 'production' }, log: { format: 'json' } }, config);
-  return overlay(wished, {
+  const wished = strategicMerge({ service: { environment: 'production' }, log: { format: 'json' } }, config);
+  return strategicMerge(wished, {
     grpc: { host, port: PORTS.grpc },
     http: {
       host,

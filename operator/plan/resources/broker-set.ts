@@ -17,7 +17,7 @@ import {
 import type { Context } from '../context.ts';
 import { fingerprint } from './hash.ts';
 import { NATS_KEYS } from '../nats/keys.ts';
-import { overlay } from './strategic-merge.ts';
+import { strategicMerge } from './strategic-merge.ts';
 import { brokerConfig, CONFIG_FILE, ending, FILES } from './broker-config.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
@@ -63,7 +63,7 @@ export function brokerSet(context: Context, pool: PoolSpec, replicas: number): C
       updateStrategy: { type: 'OnDelete' },
       revisionHistoryLimit: 3,
       selector: { matchLabels: selected },
-      template: overlay(overlay(template, spec.podTemplate ?? {}), pool.podTemplate ?? {}),
+      template: strategicMerge(strategicMerge(template, spec.podTemplate ?? {}), pool.podTemplate ?? {}),
     },
   });
 }

@@ -1,4 +1,4 @@
-import { overlay } from './strategic-merge.ts';
+import { strategicMerge } from './strategic-merge.ts';
 import type { Context } from '../context.ts';
 import type { PoolPlan } from '../pools/pool.ts';
 import { brokerConfig } from './broker-config.ts';
@@ -57,7 +57,7 @@ function patched({ cluster }: Context, object: Child): Child {
   const { apiVersion, kind, metadata } = object;
   const { metadata: { labels, annotations } = metadata, ...rest } = cluster.spec.patches
     .filter((patch) => patch.kind === kind && (patch.name === undefined || patch.name === metadata.name))
-    .reduce((result, { patch }) => overlay(result, patch), object);
+    .reduce((result, { patch }) => strategicMerge(result, patch), object);
   return {
     ...rest,
     apiVersion,

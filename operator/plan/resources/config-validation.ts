@@ -7,7 +7,7 @@ import { UNCHECKED_CONFIG } from '../context.ts';
 import type { Context } from '../context.ts';
 import type { PodView } from '../pod-view.ts';
 import { brokerConfig, configDocument } from './broker-config.ts';
-import type { Obstacle } from '../status/conditions.ts';
+import type { Blocker } from '../status/conditions.ts';
 
 type Document = Readonly<Record<string, unknown>>;
 
@@ -35,7 +35,7 @@ const MAX_FAULTS = 5;
 export function invalidConfig(
   context: Context,
   pods: Readonly<Record<string, readonly PodView[]>>,
-): readonly Obstacle[] {
+): readonly Blocker[] {
   const { spec, metadata } = context.cluster;
   const unchecked = (metadata.annotations[UNCHECKED_CONFIG] ?? '').split(/[\s,]+/);
   const faults = spec.pools

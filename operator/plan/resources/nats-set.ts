@@ -2,7 +2,7 @@ import { IMAGE, labels, nameOf, NATS_PORTS, podPatches, RESTART, REVISION, selec
 import type { Context } from '../context.ts';
 import { fingerprint } from './hash.ts';
 import { NATS_VOLUME } from '../nats/volumes.ts';
-import { overlay } from './strategic-merge.ts';
+import { strategicMerge } from './strategic-merge.ts';
 import { parseQuantity } from '../quantity.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
@@ -75,7 +75,7 @@ export function natsSet(context: Context, managed: Managed): Child {
       revisionHistoryLimit: 3,
       persistentVolumeClaimRetentionPolicy: { whenDeleted: onDelete, whenScaled: 'Retain' },
       selector: { matchLabels: selected },
-      template: overlay(template, managed.podTemplate ?? {}),
+      template: strategicMerge(template, managed.podTemplate ?? {}),
       volumeClaimTemplates: [
         {
           apiVersion: 'v1',

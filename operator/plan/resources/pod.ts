@@ -1,6 +1,6 @@
 import type { BrokerClusterSpec, PoolSpec } from '../../api/spec.ts';
 import { USER_ID } from '../context.ts';
-import { overlay } from './strategic-merge.ts';
+import { strategicMerge } from './strategic-merge.ts';
 
 /** The security context of a pod, as required by the restricted Pod Security Standard. */
 export const POD_SECURITY = {
@@ -64,7 +64,10 @@ function affinity(
   const wished =
     strict || apart.length === 0
       ? affinity
-      : overlay({ podAntiAffinity: { preferredDuringSchedulingIgnoredDuringExecution: apart } }, affinity);
+      : strategicMerge(
+          { podAntiAffinity: { preferredDuringSchedulingIgnoredDuringExecution: apart } },
+          affinity,
+        );
   return Object.keys(wished).length === 0 ? {} : { affinity: wished };
 }
 

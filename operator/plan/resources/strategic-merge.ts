@@ -20,7 +20,7 @@ const KEYS = [
  *   `$patch: delete` in an item removes it.
  * - Everything else is replaced.
  */
-export function overlay<T>(base: T, patch: unknown): T {
+export function strategicMerge<T>(base: T, patch: unknown): T {
   return merge(base, patch) as T;
 }
 

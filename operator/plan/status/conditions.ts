@@ -1,11 +1,11 @@
 import type { BrokerCluster } from '../../api/brokercluster.ts';
 import type { BrokerClusterStatus } from '../../api/status.ts';
-import type { Verdict } from './merge-conditions.ts';
+import type { ConditionResult } from './merge-conditions.ts';
 import { defaultPool, PAUSE } from '../context.ts';
 import { isLost } from '../pools/drain.ts';
 import type { LostPod, PodHealth } from './pod-health.ts';
 import { OUT_OF_MEMORY, UNSCHEDULABLE } from '../pod-view.ts';
-import type { PodView, Trouble } from '../pod-view.ts';
+import type { PodView, PodProblem } from '../pod-view.ts';
 import type { PoolPlan } from '../pools/pool.ts';
 import { isLate, NOT_READY } from '../pools/rollout.ts';
 import type { Rollout } from '../pools/rollout.ts';
@@ -13,7 +13,7 @@ import type { HotShard } from '../autoscale/recommender.ts';
 import { amount, counted, listed } from '../format.ts';
 
 /** What conditions depend on. Their messages contain nothing that changes all the time, as each change is a write. */
-export interface Situation {
+export interface ConditionInput {
   /** Unix ms. */
   readonly now: number;
   readonly cluster: BrokerCluster;
@@ -23,7 +23,7 @@ export interface Situation {
   /** What the rotation of the brokers' credential for managed NATS is waiting for, if one is in progress. */
   readonly rotating: string | undefined;
   /** What a person must fix before things can go on, each with its remedy. */
-  readonly obstacles: readonly Obstacle[];
+  readonly obstacles: readonly Blocker[];
   /** Why the brokers don't use the placement rules of the spec yet, if so, and what the status says about them. */
   readonly placement: {
     readonly pending: string | undefined;
@@ -52,18 +52,18 @@ export interface NatsSituation {
 }
 
 /** A problem that only a person can fix. */
-export interface Obstacle {
+export interface Blocker {
   readonly reason: string;
   readonly message: string;
 }
 
 /** The updates of all pools and of the managed NATS servers. */
-export function rolloutsOf({ pools, nats }: Pick<Situation, 'pools' | 'nats'>): readonly Rollout[] {
+export function rolloutsOf({ pools, nats }: Pick<ConditionInput, 'pools' | 'nats'>): readonly Rollout[] {
   return [...pools, ...(nats === undefined ? [] : [nats])].map(({ rollout }) => rollout);
 }
 
 /** Whether agents are served, which needs a ready broker in every pool. */
-export function available({ pools, obstacles }: Situation): Verdict {
+export function available({ pools, obstacles }: ConditionInput): ConditionResult {
   const type = 'Available';
   const without = pools.filter(({ pods, desired }) => desired > 0 && !pods.some(({ ready }) => ready));
   if (pools.every(({ desired }) => desired === 0)) {
@@ -84,7 +84,7 @@ export function available({ pools, obstacles }: Situation): Verdict {
 }
 
 /** Whether something is on its way to the desired state. */
-export function progressing({ cluster, pools, nats, ...situation }: Situation): Verdict {
+export function progressing({ cluster, pools, nats, ...situation }: ConditionInput): ConditionResult {
   const type = 'Progressing';
   if (cluster.metadata.annotations[PAUSE] === 'true') {
     return {
@@ -169,7 +169,7 @@ export function natsDeadlineSeconds({ spec }: BrokerCluster): number {
 }
 
 /** Whether something has failed, or a person has to do something. */
-export function degraded({ now, cluster, pools, nats, health, obstacles }: Situation): Verdict {
+export function degraded({ now, cluster, pools, nats, health, obstacles }: ConditionInput): ConditionResult {
   const type = 'Degraded';
   const found = [...obstacles];
   for (const { rollout, pods, step } of pools) {
@@ -191,7 +191,7 @@ export function degraded({ now, cluster, pools, nats, health, obstacles }: Situa
 }
 
 /** Reports lost pods: those on nodes that do not answer first, by node. */
-function* losses(lost: readonly LostPod[]): Generator<Obstacle> {
+function* losses(lost: readonly LostPod[]): Generator<Blocker> {
   const byNode = Map.groupBy(lost, ({ pod }) => (pod?.nodeLostSince === undefined ? undefined : pod.node));
   const names = (pods: readonly LostPod[]): string => listed(pods.map(({ name }) => name));
   for (const [node, pods] of byNode) {
@@ -206,7 +206,7 @@ function* losses(lost: readonly LostPod[]): Generator<Obstacle> {
 }
 
 /** Reports the same trouble of several pods only once. */
-function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: number): Generator<Obstacle> {
+function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: number): Generator<Blocker> {
   const bad = pods
     .toSorted((a, b) => a.ordinal - b.ordinal)
     .flatMap((pod) => {
@@ -226,7 +226,7 @@ function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: numbe
 }
 
 /** Why a pod does not work, also if Kubernetes gives no reason. */
-function troubleWith(pod: PodView, now: number, progressDeadlineSeconds: number): Trouble | undefined {
+function troubleWith(pod: PodView, now: number, progressDeadlineSeconds: number): PodProblem | undefined {
   if (pod.ready) return undefined;
   if (pod.trouble !== undefined) return pod.trouble;
   if (isLost(pod, now)) return { reason: NODE_LOST, message: `node ${pod.node ?? ''} does not answer` };
@@ -234,7 +234,7 @@ function troubleWith(pod: PodView, now: number, progressDeadlineSeconds: number)
   return { reason: NOT_READY, message: `not ready within ${progressDeadlineSeconds} s` };
 }
 
-function remedy({ reason, message }: Trouble): string {
+function remedy({ reason, message }: PodProblem): string {
   if (reason === UNSCHEDULABLE && /persistentvolumeclaim/i.test(message)) {
     return (
       'see kubectl get pvc: make the storage class that it names, or a default one if it names none; for another one delete ' +
@@ -263,7 +263,7 @@ function remedy({ reason, message }: Trouble): string {
 }
 
 /** Whether autoscaling decides the number of brokers. */
-export function scalingActive({ cluster, pools, foreignAutoscalers }: Situation): Verdict {
+export function scalingActive({ cluster, pools, foreignAutoscalers }: ConditionInput): ConditionResult {
   const type = 'ScalingActive';
   const { mode } = cluster.spec.autoscaling;
   if (mode === 'Manual') {
@@ -296,7 +296,7 @@ export function scalingActive({ cluster, pools, foreignAutoscalers }: Situation)
 }
 
 /** Explains why `kubectl scale`, or replicas in the spec, has no effect while autoscaling decides. */
-function unheeded({ cluster, pools }: Pick<Situation, 'cluster' | 'pools'>): readonly string[] {
+function unheeded({ cluster, pools }: Pick<ConditionInput, 'cluster' | 'pools'>): readonly string[] {
   const { autoscaling, replicas } = cluster.spec;
   const own = pools.find(({ pool }) => pool.name === defaultPool(cluster).name);
   if (autoscaling.mode !== 'Auto' || own === undefined || own.desired === replicas) return [];
@@ -306,7 +306,7 @@ function unheeded({ cluster, pools }: Pick<Situation, 'cluster' | 'pools'>): rea
 }
 
 /** Whether brokers fail to report their load. */
-export function capacityStale({ pools }: Situation): Verdict {
+export function capacityStale({ pools }: ConditionInput): ConditionResult {
   const type = 'CapacityStale';
   const stale = pools.flatMap(({ scale, pods }) => scale?.stale ?? neverHeard(pods));
   if (stale.length === 0) {
@@ -332,7 +332,7 @@ function neverHeard(pods: readonly PodView[]): readonly string[] {
 }
 
 /** Whether a single shard has more load than a broker should have. */
-export function shardHot({ cluster, pools }: Situation): Verdict {
+export function shardHot({ cluster, pools }: ConditionInput): ConditionResult {
   const type = 'ShardHot';
   const shards = pools.flatMap(({ scale }) => scale?.hot ?? []);
   const hot = shards.map(({ shard }) => String(shard));
@@ -357,7 +357,7 @@ function busiestMailbox({ shard, mailbox }: HotShard): readonly string[] {
 }
 
 /** Whether a broker is being drained. */
-export function draining({ pools }: Situation): Verdict {
+export function draining({ pools }: ConditionInput): ConditionResult {
   const type = 'Draining';
   const drains = pools.flatMap(({ drain }) => (drain === undefined ? [] : [drain]));
   if (drains.length === 0)
@@ -368,13 +368,13 @@ export function draining({ pools }: Situation): Verdict {
 }
 
 /** The judgements for all conditions, before they are merged with the previous ones. */
-export type Verdicts = readonly Verdict[];
+export type Verdicts = readonly ConditionResult[];
 
 /** The reasons of the other conditions if a cluster is in its desired state. */
 const GOOD = { Degraded: 'AsExpected', Available: 'BrokersReady', Progressing: 'Complete' };
 
 /** Whether nothing is wrong, missing or in progress. `kubectl wait`, Helm and GitOps tools rely on this condition. */
-function ready(judged: Verdicts): Verdict {
+function ready(judged: Verdicts): ConditionResult {
   const [why] = Object.entries(GOOD).flatMap(([type, good]) =>
     judged.filter((each) => each.type === type && each.reason !== good),
   );
@@ -383,7 +383,7 @@ function ready(judged: Verdicts): Verdict {
 }
 
 /** Judges all conditions. */
-export function verdicts(situation: Situation): Verdicts {
+export function verdicts(situation: ConditionInput): Verdicts {
   const judged = [available, progressing, degraded, scalingActive, capacityStale, shardHot, draining].map(
     (judge) => judge(situation),
   );

@@ -2,7 +2,7 @@ import type { BrokerClusterStatus, PoolStatus } from '../../api/status.ts';
 import type { LostPod } from './pod-health.ts';
 import type { PodView } from '../pod-view.ts';
 import { POD_LOST } from './conditions.ts';
-import type { Situation } from './conditions.ts';
+import type { ConditionInput } from './conditions.ts';
 import { counted, listed } from '../format.ts';
 
 /** An Event to record about the cluster. */
@@ -14,7 +14,7 @@ export interface PlannedEvent {
 }
 
 /** The Events for what has changed between the current status and the next one. */
-export function eventsOf(situation: Situation, next: BrokerClusterStatus): readonly PlannedEvent[] {
+export function eventsOf(situation: ConditionInput, next: BrokerClusterStatus): readonly PlannedEvent[] {
   const { cluster, pools, foreignAutoscalers } = situation;
   const { status: before } = cluster;
   const events = [...lossEvents(situation), ...updateEvents(situation, next)];
@@ -62,7 +62,7 @@ export function eventsOf(situation: Situation, next: BrokerClusterStatus): reado
   return events;
 }
 
-function lossEvents({ cluster, health }: Situation): readonly PlannedEvent[] {
+function lossEvents({ cluster, health }: ConditionInput): readonly PlannedEvent[] {
   const { lostPods = [] } = cluster.status;
   return health.lost
     .filter(({ name }) => !lostPods.includes(name))
@@ -76,7 +76,7 @@ function causeOf({ pod }: LostPod): string {
 }
 
 function updateEvents(
-  { cluster, pools, nats }: Situation,
+  { cluster, pools, nats }: ConditionInput,
   next: BrokerClusterStatus,
 ): readonly PlannedEvent[] {
   const [was, is] = [cluster.status, next].map(({ updateStartTime }) => updateStartTime !== undefined);

@@ -1,10 +1,10 @@
 import type { BrokerClusterSpec } from '../../api/spec.ts';
 import type { Failure } from '../../api/status.ts';
 import { rolloutsOf } from './conditions.ts';
-import type { Situation } from './conditions.ts';
+import type { ConditionInput } from './conditions.ts';
 
 /** The failures that lose no acknowledged task. A stronger setting counts only when every pod runs with it. */
-export function survivedFailures(situation: Situation): Failure[] {
+export function survivedFailures(situation: ConditionInput): Failure[] {
   const { spec, status } = situation.cluster;
   const configured = configuredFailures(spec.durability);
   if (rolloutsOf(situation).every(({ state }) => state === 'done')) return configured;

@@ -13,7 +13,7 @@ export type ConditionType =
   | 'Draining';
 
 /** The current judgement for a condition, before it is merged with the previous one. */
-export interface Verdict {
+export interface ConditionResult {
   readonly type: ConditionType;
   readonly status: Condition['status'];
   /** One word in CamelCase. */
@@ -25,7 +25,7 @@ export interface Verdict {
 /** The conditions to write. `lastTransitionTime` changes only with `status`. Conditions of others are kept. */
 export function mergeConditions(
   before: readonly Condition[],
-  verdicts: readonly Verdict[],
+  verdicts: readonly ConditionResult[],
   generation: number,
   now: number,
 ): readonly Condition[] {

@@ -1,7 +1,7 @@
 import type { BrokerClusterStatus } from '../../api/status.ts';
 import { PAUSE } from '../context.ts';
 import { rolloutsOf } from './conditions.ts';
-import type { Situation, Verdicts } from './conditions.ts';
+import type { ConditionInput, Verdicts } from './conditions.ts';
 
 /** Reasons of `Progressing` while new pods start and receive their shards, whatever the cause. */
 const STARTING = new Set(['Starting', 'NatsStarting', 'ShardsMoving']);
@@ -9,7 +9,7 @@ const PAUSED = new Set(['Paused', 'UpdatePaused', 'UpdateManual']);
 const UPDATING = new Set(['Updating', 'NatsUpdating', 'NatsRotating']);
 
 /** Whether an update is in progress: from when pods may be replaced until the last new pod serves its shards. */
-export function isUpdating(situation: Situation, judged: Verdicts): boolean {
+export function isUpdating(situation: ConditionInput, judged: Verdicts): boolean {
   const { status, metadata } = situation.cluster;
   const paused = metadata.annotations[PAUSE] === 'true';
   const unfinished = rolloutsOf(situation).filter(({ state }) => state !== 'done');
@@ -20,7 +20,7 @@ export function isUpdating(situation: Situation, judged: Verdicts): boolean {
 
 /** The summary of the conditions in one word. `updating`: the result of {@link isUpdating}. */
 export function phaseOf(
-  situation: Situation,
+  situation: ConditionInput,
   judged: Verdicts,
   updating: boolean,
 ): BrokerClusterStatus['phase'] {
@@ -35,7 +35,7 @@ export function phaseOf(
 }
 
 /** Whether the number of brokers has changed, and the shards have not settled since. */
-function isScaling({ cluster: { status }, pools }: Situation): boolean {
+function isScaling({ cluster: { status }, pools }: ConditionInput): boolean {
   const desired = pools.reduce((sum, pool) => sum + pool.desired, 0);
   return status.phase === 'Scaling' || status.desiredBrokers !== desired;
 }

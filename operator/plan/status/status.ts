@@ -5,7 +5,7 @@ import { isUpdating, phaseOf } from './phase.ts';
 import type { PoolPlan } from '../pools/pool.ts';
 import { survivedFailures } from './fault-tolerance.ts';
 import { verdicts } from './conditions.ts';
-import type { Situation } from './conditions.ts';
+import type { ConditionInput } from './conditions.ts';
 import { formatTime } from '../format.ts';
 
 /**
@@ -15,7 +15,7 @@ import { formatTime } from '../format.ts';
 const FIGURE_CHANGE = 0.2;
 
 /** The status to write; equal to the current one if nothing has happened. */
-export function statusOf(situation: Situation, now: number): BrokerClusterStatus {
+export function statusOf(situation: ConditionInput, now: number): BrokerClusterStatus {
   const { cluster, pools, nats, health, placement } = situation;
   const { status, metadata, spec } = cluster;
   const judged = verdicts(situation);

@@ -1,10 +1,10 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
-import { scopedQuestionOf } from '../../broker/rpc/method.ts';
-import type { BrokersQuestion } from '../../broker/rpc/router.ts';
-import type { Seat } from '../../broker/sessions/binding.ts';
-import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import { scopedRpcMethodOf } from '../../broker/rpc/method.ts';
+import type { BrokerRpc } from '../../broker/rpc/router.ts';
+import type { Binding } from '../../broker/sessions/binding.ts';
+import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { bareName, isIn } from '../../core/namespace.ts';
 import type {
   AgentView,
@@ -19,11 +19,11 @@ import { mergedPage, Page } from '../page.ts';
 /** Lists the agents of the whole cluster, once for each of their attachments. */
 export class AgentList {
   private readonly broker: Broker;
-  private readonly question: BrokersQuestion<Scoped<ListAgentsRequest>, ListAgentsResponse>;
+  private readonly question: BrokerRpc<Scoped<ListAgentsRequest>, ListAgentsResponse>;
 
   constructor(broker: Broker) {
     this.broker = broker;
-    this.question = broker.router.toBrokers(scopedQuestionOf(Admin.method.listAgents), (question, done) =>
+    this.question = broker.router.toBrokers(scopedRpcMethodOf(Admin.method.listAgents), (question, done) =>
       done(undefined, this.here(question)),
     );
   }
@@ -55,7 +55,7 @@ export class AgentList {
   }
 }
 
-function agentView(session: EdgeSession, seat: Seat): AgentView {
+function agentView(session: LocalSession, seat: Binding): AgentView {
   const { spec, mailbox, consumers, relayed } = seat;
   return create(AgentViewSchema, {
     agent: spec.agent,

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
-import { questionOf } from '../../broker/rpc/method.ts';
-import type { BrokersQuestion } from '../../broker/rpc/router.ts';
+import { rpcMethodOf } from '../../broker/rpc/method.ts';
+import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import type { DrainRequest, DrainResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, DrainResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { promised } from '../../auth/access-control.ts';
@@ -23,11 +23,11 @@ export interface PodDrainOptions {
 /** Drains this broker together with all others in its pod. */
 export class PodDrain {
   private readonly options: PodDrainOptions;
-  private readonly question: BrokersQuestion<DrainRequest, DrainResponse>;
+  private readonly question: BrokerRpc<DrainRequest, DrainResponse>;
 
   constructor(options: PodDrainOptions) {
     this.options = options;
-    this.question = options.broker.router.toBrokers(questionOf(Admin.method.drain), (_request, done) =>
+    this.question = options.broker.router.toBrokers(rpcMethodOf(Admin.method.drain), (_request, done) =>
       done(undefined, this.here()),
     );
   }

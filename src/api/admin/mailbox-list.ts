@@ -3,8 +3,8 @@ import type { Broker } from '../../broker/broker.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { Done } from '../../std/done.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
-import { scopedQuestionOf } from '../../broker/rpc/method.ts';
-import type { Served, ShardQuestion } from '../../broker/rpc/router.ts';
+import { scopedRpcMethodOf } from '../../broker/rpc/method.ts';
+import type { Served, ShardRpc } from '../../broker/rpc/router.ts';
 import { bareName, isIn } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import type {
@@ -27,13 +27,13 @@ const SLICE = 20_000;
 export class MailboxList {
   private readonly broker: Broker;
   private readonly clock: Clock;
-  private readonly question: ShardQuestion<Scoped<ListMailboxesRequest>, ListMailboxesResponse>;
+  private readonly question: ShardRpc<Scoped<ListMailboxesRequest>, ListMailboxesResponse>;
 
   constructor(broker: Broker, clock: Clock) {
     this.broker = broker;
     this.clock = clock;
-    this.question = broker.router.aboutShards(
-      scopedQuestionOf(Admin.method.listMailboxes),
+    this.question = broker.router.defineShardRpc(
+      scopedRpcMethodOf(Admin.method.listMailboxes),
       true,
       (question, shards, done) => this.here(question, shards, done),
     );

@@ -3,7 +3,7 @@ import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 
 /** What the mailboxes of a broker hold, and how much of it is not being worked on. */
-export interface Census {
+export interface MailboxTotals {
   /** Tasks and results that wait; dead letters are counted apart, and kept results not at all. */
   queued: number;
   active: number;
@@ -37,8 +37,8 @@ async function* inTurns(owners: readonly Owner[], clock: Pace): AsyncGenerator<O
 }
 
 /** Counts what all mailboxes of these owners hold. */
-export async function census(owners: readonly Owner[], clock: Pace): Promise<Census> {
-  const sum: Census = {
+export async function census(owners: readonly Owner[], clock: Pace): Promise<MailboxTotals> {
+  const sum: MailboxTotals = {
     queued: 0,
     active: 0,
     queuedBytes: 0,
@@ -54,7 +54,7 @@ export async function census(owners: readonly Owner[], clock: Pace): Promise<Cen
   return sum;
 }
 
-function addMailboxes(sum: Census, { state, ready, subscriptions }: Owner, now: number): void {
+function addMailboxes(sum: MailboxTotals, { state, ready, subscriptions }: Owner, now: number): void {
   const { mailboxes } = state;
   sum.queuedBytes += state.bytes;
   sum.mailboxes += mailboxes.size;

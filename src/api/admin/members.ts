@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import { message } from '../../broker/rpc/method.ts';
-import type { BrokersQuestion } from '../../broker/rpc/router.ts';
+import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import type { Member } from '../../cluster/cluster.ts';
 import type { BrokerView, DescribeClusterRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { BrokerViewSchema, DescribeClusterRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -17,7 +17,7 @@ const TIMEOUT_MS = 1000;
 /** The brokers of the cluster, as they describe themselves. */
 export class MemberViews {
   private readonly broker: Broker;
-  private readonly question: BrokersQuestion<DescribeClusterRequest, BrokerView>;
+  private readonly question: BrokerRpc<DescribeClusterRequest, BrokerView>;
 
   constructor(broker: Broker, describe: () => BrokerFacts) {
     this.broker = broker;

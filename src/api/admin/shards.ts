@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
-import { questionOf } from '../../broker/rpc/method.ts';
-import type { BrokersQuestion } from '../../broker/rpc/router.ts';
+import { rpcMethodOf } from '../../broker/rpc/method.ts';
+import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import { poolOf } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
 import type {
@@ -28,12 +28,12 @@ import type { BrokerStatus } from './status.ts';
 export class ShardViews {
   private readonly broker: Broker;
   private readonly status: BrokerStatus;
-  private readonly question: BrokersQuestion<ListShardsRequest, ListShardsResponse>;
+  private readonly question: BrokerRpc<ListShardsRequest, ListShardsResponse>;
 
   constructor(broker: Broker, status: BrokerStatus) {
     this.broker = broker;
     this.status = status;
-    this.question = broker.router.toBrokers(questionOf(Admin.method.listShards), (_request, done) =>
+    this.question = broker.router.toBrokers(rpcMethodOf(Admin.method.listShards), (_request, done) =>
       done(undefined, create(ListShardsResponseSchema, { shards: this.here() })),
     );
   }

@@ -1,8 +1,8 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
-import { scopedQuestionOf } from '../../broker/rpc/method.ts';
-import type { BrokersQuestion } from '../../broker/rpc/router.ts';
+import { scopedRpcMethodOf } from '../../broker/rpc/method.ts';
+import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import { DEFAULT_NAMESPACE } from '../../core/namespace.ts';
 import type { RecentLatencies } from '../../obs/sliding-histogram.ts';
 import type { Clock } from '../../std/clock.ts';
@@ -13,7 +13,7 @@ import { polled } from '../../auth/access-control.ts';
 import { durabilityOf } from '../tasks/durability.ts';
 import type { ShardViews } from './shards.ts';
 import type { BrokerStatus } from './status.ts';
-import type { Tenants } from '../quotas/namespace-quotas.ts';
+import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
 
 /** The figures that are summed over all brokers. */
 const SUMS = [
@@ -43,19 +43,19 @@ export interface StatsOptions {
   readonly clock: Clock;
   readonly latencies: RecentLatencies;
   readonly status: BrokerStatus;
-  readonly tenants: Tenants;
+  readonly tenants: NamespaceQuotas;
   readonly shards: ShardViews;
 }
 
 /** The figures of a broker, or of the whole cluster. */
 export class Stats {
   private readonly options: StatsOptions;
-  private readonly question: BrokersQuestion<Scoped<StatsRequest>, StatsResponse>;
+  private readonly question: BrokerRpc<Scoped<StatsRequest>, StatsResponse>;
 
   constructor(options: StatsOptions) {
     this.options = options;
     this.question = options.broker.router.toBrokers(
-      scopedQuestionOf(Admin.method.stats),
+      scopedRpcMethodOf(Admin.method.stats),
       ({ namespace }, done) =>
         void this.here(namespace).then(
           (response) => done(undefined, response),

@@ -1,6 +1,6 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
-import type { Vitals } from '../../cluster/cluster.ts';
+import type { LoadReport } from '../../cluster/cluster.ts';
 import type { LoadFigures } from '../../core/placement/load.ts';
 import { loadScore } from '../../core/placement/load.ts';
 import { bareName, DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
@@ -10,7 +10,7 @@ import type { Clock } from '../../std/clock.ts';
 import type { Capacity } from '../../wire/documents/capacity.ts';
 import type { BrokerView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import type { Census } from './mailbox-totals.ts';
+import type { MailboxTotals } from './mailbox-totals.ts';
 import { census, oldestHeld } from './mailbox-totals.ts';
 import type { Health } from './health.ts';
 import type { DrainStatus } from '../../transport/http/server.ts';
@@ -60,7 +60,7 @@ export class BrokerStatus {
   }
 
   /** Counts what the mailboxes hold now. */
-  tasks(): Promise<Census> {
+  tasks(): Promise<MailboxTotals> {
     return census(this.options.broker.owners, this.options.clock);
   }
 
@@ -82,7 +82,7 @@ export class BrokerStatus {
   }
 
   /** The document at `/capacity`, with the count of {@link tasks}. */
-  capacity(tasks: Census): Capacity {
+  capacity(tasks: MailboxTotals): Capacity {
     const { broker, clock, connections, version, full } = this.options;
     const natsUser = this.options.natsUser();
     const rates = broker.metrics.rates();
@@ -128,7 +128,7 @@ export class BrokerStatus {
   }
 
   /** The load of this broker, for the other brokers. */
-  load(): Pick<Vitals, 'loadScore' | 'agents' | 'sessions' | 'tasksPerSecond' | 'draining'> {
+  load(): Pick<LoadReport, 'loadScore' | 'agents' | 'sessions' | 'tasksPerSecond' | 'draining'> {
     // The load is read for every heartbeat, which gives many samples between two capacity reports.
     for (const owner of this.options.broker.owners) this.sampleTraffic(owner);
     const figures = this.figures();

@@ -1,6 +1,6 @@
 import type { Broker } from '../../broker/broker.ts';
-import type { Publication } from '../../broker/ingress/ingress.ts';
-import { Ticket } from '../../broker/ingress/batch-ack.ts';
+import type { PublishContext } from '../../broker/ingress/ingress.ts';
+import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { Intake } from '../../broker/ingress/tracing.ts';
 import type { NamespaceVitals } from '../../cluster/cluster.ts';
 import { DEFAULT_NAMESPACE, DEFAULT_NAMESPACE_WORD, namespaceOf } from '../../core/namespace.ts';
@@ -13,7 +13,7 @@ import { Namespaces } from '../../auth/policy/namespaces.ts';
 import type { NamespaceLimits, NamespaceTerms } from '../../auth/policy/namespaces.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { Ranges } from '../../wire/native/client-frame.ts';
-import { Names } from '../../wire/native/namespace-mapper.ts';
+import { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
 
 /**
  * The contents of mailboxes are counted again after this time, in milliseconds, or after this multiple of the time that
@@ -30,7 +30,7 @@ const REMEMBERED = 10_000;
 const RETRY_MS = 1000;
 
 /** What a namespace has. */
-interface Amount {
+interface Usage {
   sessions: number;
   agents: number;
   queued: number;
@@ -38,7 +38,7 @@ interface Amount {
   queuedBytes: number;
 }
 
-/** The dependencies of {@link Tenants}. */
+/** The dependencies of {@link NamespaceQuotas}. */
 export interface TenantsOptions {
   readonly broker: Broker;
   readonly clock: Clock;
@@ -51,7 +51,7 @@ export interface TenantsOptions {
 }
 
 /** The namespaces that use this broker: what each of them has, and what it may have. */
-export class Tenants {
+export class NamespaceQuotas {
   private readonly broker: Broker;
   private readonly clock: Clock;
   private readonly namespaces: () => Namespaces;
@@ -59,13 +59,13 @@ export class Tenants {
   /** For batches that are being translated. */
   readonly writer = new ByteWriter();
   /** All but the default one. */
-  private readonly tenants = new Map<string, Tenant>();
-  private readonly everybody: Tenant;
-  private held: ReadonlyMap<string, Amount> = new Map();
+  private readonly tenants = new Map<string, NamespaceQuota>();
+  private readonly everybody: NamespaceQuota;
+  private held: ReadonlyMap<string, Usage> = new Map();
   private heldAt = -Infinity;
   /** How long {@link held} may be used. */
   private heldMs = 0;
-  private present: ReadonlyMap<string, Amount> = new Map();
+  private present: ReadonlyMap<string, Usage> = new Map();
   private presentAt = -Infinity;
 
   constructor({ broker, clock, namespaces = () => Namespaces.none, expected = () => false }: TenantsOptions) {
@@ -73,7 +73,12 @@ export class Tenants {
     this.clock = clock;
     this.namespaces = namespaces;
     this.expected = expected;
-    this.everybody = new Tenant({ tenants: this, broker, clock, names: Names.of(DEFAULT_NAMESPACE) });
+    this.everybody = new NamespaceQuota({
+      tenants: this,
+      broker,
+      clock,
+      names: NamespaceMapper.of(DEFAULT_NAMESPACE),
+    });
   }
 
   /** Whether any namespace other than the default one has used this broker. */
@@ -82,14 +87,14 @@ export class Tenants {
   }
 
   /** Returns the namespace that `names` belongs to. */
-  of(names: Names): Tenant {
+  of(names: NamespaceMapper): NamespaceQuota {
     if (names.isDefault) return this.everybody;
     const { namespace } = names;
     let tenant = this.tenants.get(namespace);
     if (tenant) return tenant;
     if (this.tenants.size >= REMEMBERED) this.forget();
     const { broker, clock } = this;
-    tenant = new Tenant({ tenants: this, broker, clock, names });
+    tenant = new NamespaceQuota({ tenants: this, broker, clock, names });
     this.tenants.set(namespace, tenant);
     return tenant;
   }
@@ -100,9 +105,9 @@ export class Tenants {
   }
 
   /** What that namespace has at this broker. */
-  here(namespace: string): Amount {
+  here(namespace: string): Usage {
     const held = this.count().get(namespace);
-    const present = this.attend().get(namespace);
+    const present = this.countSessions().get(namespace);
     return {
       sessions: present?.sessions ?? 0,
       agents: present?.agents ?? 0,
@@ -113,13 +118,13 @@ export class Tenants {
   }
 
   /** Like {@link here}, together with the tasks that it has published. */
-  figuresOf(namespace: string): Amount & Tenant['throughput'] {
+  figuresOf(namespace: string): Usage & NamespaceQuota['throughput'] {
     const throughput = this.tenants.get(namespace)?.throughput ?? { accepted: 0, perSecond: 0 };
     return { ...this.here(namespace), ...throughput };
   }
 
   /** What that namespace has at all brokers together. The figures of other brokers can be half a second old. */
-  everywhere(namespace: string): Amount {
+  everywhere(namespace: string): Usage {
     const sum = this.here(namespace);
     const { cluster } = this.broker;
     for (const { id } of cluster.members()) {
@@ -148,22 +153,22 @@ export class Tenants {
   }
 
   /** What each namespace has at this broker, by its user-facing name. Empty while there is only the default one. */
-  figures(): readonly (readonly [namespace: string, amount: Amount])[] {
+  figures(): readonly (readonly [namespace: string, amount: Usage])[] {
     if (!this.divided && !this.expected()) return [];
     return this.names().map((name) => [wordFor(name), this.here(name)]);
   }
 
   private names(): string[] {
-    return [...new Set([...this.count().keys(), ...this.attend().keys()])].sort();
+    return [...new Set([...this.count().keys(), ...this.countSessions().keys()])].sort();
   }
 
   /** Counts the contents of all mailboxes by namespace, or returns a recent count. */
-  private count(): ReadonlyMap<string, Amount> {
+  private count(): ReadonlyMap<string, Usage> {
     const { clock, broker } = this;
     const began = clock.now();
     // The clock may have been set back.
     if (Math.abs(began - this.heldAt) < this.heldMs) return this.held;
-    const held = new Map<string, Amount>();
+    const held = new Map<string, Usage>();
     for (const { state } of broker.owners) {
       const { mailboxes } = state;
       for (const [name, id] of mailboxes.entries()) {
@@ -181,11 +186,11 @@ export class Tenants {
   }
 
   /** Counts sessions and agents by namespace, or returns a recent count. With `force`, that must be very recent. */
-  attend(force = false): ReadonlyMap<string, Amount> {
+  countSessions(force = false): ReadonlyMap<string, Usage> {
     const now = this.clock.now();
     const age = now - this.presentAt;
     if (age >= 0 && age < (force ? PRESENT_MS : COUNT_MS)) return this.present;
-    const present = new Map<string, Amount>();
+    const present = new Map<string, Usage>();
     for (const session of this.broker.sessions.values()) {
       const amount = amountOf(present, session.namespace ?? DEFAULT_NAMESPACE);
       amount.sessions++;
@@ -198,23 +203,23 @@ export class Tenants {
   }
 
   private forget(): void {
-    const present = this.attend();
+    const present = this.countSessions();
     for (const name of this.tenants.keys()) if (!present.has(name)) this.tenants.delete(name);
   }
 }
 
-/** The dependencies of a {@link Tenant}. */
+/** The dependencies of a {@link NamespaceQuota}. */
 interface TenantOptions {
-  readonly tenants: Tenants;
+  readonly tenants: NamespaceQuotas;
   readonly broker: Broker;
   readonly clock: Clock;
-  readonly names: Names;
+  readonly names: NamespaceMapper;
 }
 
 /** One namespace at one broker. Enforces the limits for what it publishes and connects. */
-export class Tenant {
-  readonly names: Names;
-  private readonly tenants: Tenants;
+export class NamespaceQuota {
+  readonly names: NamespaceMapper;
+  private readonly tenants: NamespaceQuotas;
   private readonly broker: Broker;
   private readonly clock: Clock;
   private readonly metrics: NamespaceMetrics | undefined;
@@ -300,14 +305,14 @@ export class Tenant {
     const there = (): number =>
       (onlyHere ? tenants.here(names.namespace) : tenants.everywhere(names.namespace))[what];
     if (there() + more < most) return;
-    this.tenants.attend(true);
+    this.tenants.countSessions(true);
     const left = what === 'sessions' ? this.moreSessions : this.moreAgents;
     if (there() + left < most) return;
     this.broker.metrics.limits.of(`namespaces.${what}`).add();
     throw this.met(what, `has ${most} ${what} already`, RETRY_MS);
   }
 
-  private publish(bytes: Uint8Array, tasks: Ranges, publication: Publication): void {
+  private publish(bytes: Uint8Array, tasks: Ranges, publication: PublishContext): void {
     const { names, broker, tenants } = this;
     const { writer } = tenants;
     const { ticket } = publication;
@@ -334,7 +339,7 @@ export class Tenant {
       }
     }
     const entered = writer.take();
-    const inner = new Ticket(indexes.length, ({ refused: some }) => {
+    const inner = new BatchAck(indexes.length, ({ refused: some }) => {
       for (const { index, error } of some) ticket.refuse(indexes[index]!, error);
       const accepted = indexes.length - some.length;
       this.taken += accepted;
@@ -404,7 +409,7 @@ function wordFor(namespace: string): string {
   return namespace === DEFAULT_NAMESPACE ? DEFAULT_NAMESPACE_WORD : namespace;
 }
 
-function amountOf(amounts: Map<string, Amount>, namespace: string): Amount {
+function amountOf(amounts: Map<string, Usage>, namespace: string): Usage {
   let amount = amounts.get(namespace);
   if (!amount) {
     amount = { sessions: 0, agents: 0, queued: 0, running: 0, queuedBytes: 0 };

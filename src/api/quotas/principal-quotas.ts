@@ -2,7 +2,7 @@ import type { Broker } from '../../broker/broker.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached } from '../../std/errors.ts';
-import type { Admission } from '../../auth/access-control.ts';
+import type { Caller } from '../../auth/access-control.ts';
 
 /** Limits for each principal at one broker. 0 means that only the limits for all clients together apply. */
 export interface PrincipalLimits {
@@ -12,9 +12,9 @@ export interface PrincipalLimits {
 }
 
 /** An authenticated principal and its namespace. The same name in another namespace is a different principal. */
-type Somebody = Pick<Admission, 'principal' | 'names'>;
+type Somebody = Pick<Caller, 'principal' | 'names'>;
 
-/** The dependencies of {@link Principals}. */
+/** The dependencies of {@link PrincipalQuotas}. */
 export interface PrincipalsOptions {
   readonly broker: Pick<Broker, 'sessions' | 'metrics'>;
   readonly clock: Clock;
@@ -45,7 +45,7 @@ const NOTHING: Held = { release() {} };
  * Tracks what each principal has at this broker, so that none can use up what is there for all. Administrators have no
  * limits.
  */
-export class Principals {
+export class PrincipalQuotas {
   private readonly options: PrincipalsOptions;
   /** The last count, updated with what has been added since. */
   private present = new Map<string, Amount>();

@@ -8,17 +8,17 @@ import { ANONYMOUS } from '../../auth/policy/principal.ts';
 import { ClientFrameReader } from '../../wire/native/client-frame.ts';
 import type { Hello } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Admission } from '../../auth/access-control.ts';
-import type { FairShare } from '../../std/fair-queue.ts';
+import type { Caller } from '../../auth/access-control.ts';
+import type { FairQueue } from '../../std/fair-queue.ts';
 import { noRoom, notReady } from './errors.ts';
 import { FramePool } from './frame-pool.ts';
-import { LeaseSeal } from './lease-token.ts';
-import type { Principals } from '../quotas/principal-quotas.ts';
+import { LeaseTokens } from './lease-token.ts';
+import type { PrincipalQuotas } from '../quotas/principal-quotas.ts';
 import type { Transport } from './frame-sender.ts';
 import type { SessionSettings } from './session.ts';
 import { Session } from './session.ts';
-import type { TaskFinder } from '../tasks/lookup.ts';
-import { Tenants } from '../quotas/namespace-quotas.ts';
+import type { TaskLookup } from '../tasks/lookup.ts';
+import { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
 
 /**
  * A connection is not read while more bytes than this of its frames wait for their turn, or of our answers for the
@@ -29,22 +29,22 @@ const BEHIND_BYTES = 1024 * 1024;
 /** The minimum time between two log lines about too many sessions, in milliseconds. */
 const TELL_MS = 60_000;
 
-/** The dependencies of a {@link SessionsDoor}. */
+/** The dependencies of a {@link SessionAcceptor}. */
 export interface SessionsDoorOptions {
   readonly broker: Broker;
   readonly clock: Clock;
   readonly random: Random;
-  readonly finder: Pick<TaskFinder, 'cancel'>;
+  readonly finder: Pick<TaskLookup, 'cancel'>;
   readonly settings: SessionSettings;
   readonly maxSessions: number;
   /** By default, nothing is logged. */
   readonly logger?: Logger | undefined;
   /** By default, namespaces have no limits. */
-  readonly tenants?: Tenants | undefined;
+  readonly tenants?: NamespaceQuotas | undefined;
   /** By default, frames are handled at once. */
-  readonly fair?: FairShare | undefined;
+  readonly fair?: FairQueue | undefined;
   /** By default, principals have no limits of their own. */
-  readonly principals?: Principals | undefined;
+  readonly principals?: PrincipalQuotas | undefined;
 }
 
 /** A client's connection, independent of the protocol that carries its frames. */
@@ -65,19 +65,19 @@ export interface Connection {
 }
 
 /** Opens and resumes sessions: the first frame of a connection contains the hello, the others go to its session. */
-export class SessionsDoor {
+export class SessionAcceptor {
   private readonly options: SessionsDoorOptions;
-  private readonly tenants: Tenants;
+  private readonly tenants: NamespaceQuotas;
   private readonly frames = new FramePool();
   private toldAt = -Infinity;
 
   constructor(options: SessionsDoorOptions) {
     this.options = options;
-    this.tenants = options.tenants ?? new Tenants(options);
+    this.tenants = options.tenants ?? new NamespaceQuotas(options);
   }
 
   /** Accepts a new connection from an admitted caller. The frames for the client are written to `transport`. */
-  enter(transport: Transport, admission: Admission): Connection {
+  enter(transport: Transport, caller: Caller): Connection {
     const { clock } = this.options;
     const reader = new ClientFrameReader();
     const { fair } = this.options;
@@ -86,7 +86,7 @@ export class SessionsDoor {
     const read = (frame: Buffer): void => {
       try {
         const first = session === undefined;
-        session ??= this.open(frame, transport, admission);
+        session ??= this.open(frame, transport, caller);
         if (!session.isOn(transport)) return;
         session.heard(clock.now());
         reader.read(frame, session);
@@ -133,7 +133,7 @@ export class SessionsDoor {
   }
 
   /** Opens or resumes the session for a connection, given its first frame. */
-  private open(frame: Buffer, transport: Transport, admission: Admission): Session {
+  private open(frame: Buffer, transport: Transport, caller: Caller): Session {
     const { broker, random } = this.options;
     if (broker.phase !== 'ready') throw notReady(broker, 'connect');
     const hello = helloOf(frame);
@@ -146,24 +146,24 @@ export class SessionsDoor {
         { field: 'hello.incarnation' },
       );
     }
-    const { apart, names } = admission;
+    const { isolated: apart, names } = caller;
     const elsewhere = known instanceof Session && known.namespace !== names.namespace;
-    if (elsewhere || (apart && sessionId !== '' && !this.belongs(sessionId, admission))) {
-      admission.refuse(
-        new HubError('permission', `the session is not one of ${admission.principal.name}; open a new one`, {
+    if (elsewhere || (apart && sessionId !== '' && !this.belongs(sessionId, caller))) {
+      caller.refuse(
+        new HubError('permission', `the session is not one of ${caller.principal.name}; open a new one`, {
           field: 'hello.session_id',
         }),
       );
     }
     if (known instanceof Session) {
-      known.connect(transport, hello, true, admission);
+      known.connect(transport, hello, true, caller);
       return known;
     }
     // The session comes from another broker, or from before a restart. Streams of other protocols can't be resumed.
     const resumable = sessionId !== '' && broker.sessions.isResumable(sessionId, incarnation);
-    const fresh = random.token(6) + this.markOf(admission);
-    const session = this.create(resumable ? sessionId : fresh, hello, admission, resumable);
-    session.connect(transport, hello, resumable, admission);
+    const fresh = random.token(6) + this.markOf(caller);
+    const session = this.create(resumable ? sessionId : fresh, hello, caller, resumable);
+    session.connect(transport, hello, resumable, caller);
     return session;
   }
 
@@ -171,28 +171,28 @@ export class SessionsDoor {
    * Whether a session may belong to that principal. The id ends with a mark that shows this, whichever broker opened
    * it. Every id has one, because sessions may have to be kept apart later.
    */
-  private belongs(id: string, admission: Admission): boolean {
+  private belongs(id: string, caller: Caller): boolean {
     const here = this.options.broker.sessions.get(id);
-    if (here instanceof Session) return here.principal === admission.principal.name;
+    if (here instanceof Session) return here.principal === caller.principal.name;
     // Anybody could have opened a session without credentials. Its client may have to show some since then.
-    const anybody = { principal: ANONYMOUS, names: admission.names };
-    return id.endsWith(this.markOf(admission)) || id.endsWith(this.markOf(anybody));
+    const anybody = { principal: ANONYMOUS, names: caller.names };
+    return id.endsWith(this.markOf(caller)) || id.endsWith(this.markOf(anybody));
   }
 
-  private markOf({ principal, names }: Pick<Admission, 'principal' | 'names'>): string {
+  private markOf({ principal, names }: Pick<Caller, 'principal' | 'names'>): string {
     const { generation } = this.options.broker.log;
     const owner = names.isDefault ? principal.name : `${names.namespace}\n${principal.name}`;
     return createHmac('sha256', `${generation} sessions`).update(owner).digest('hex').slice(0, 4);
   }
 
-  private create(id: string, hello: Hello, admission: Admission, resumed: boolean): Session {
+  private create(id: string, hello: Hello, caller: Caller, resumed: boolean): Session {
     const { broker, clock, settings, maxSessions, principals, finder } = this.options;
     if (broker.sessions.size >= maxSessions) {
       this.tellWhoIsHere();
       throw noRoom(broker, maxSessions, 'connect');
     }
-    principals?.enter(admission);
-    const tenant = this.tenants.of(admission.names);
+    principals?.enter(caller);
+    const tenant = this.tenants.of(caller.names);
     tenant.enter(resumed);
     return new Session({
       settings,
@@ -200,8 +200,8 @@ export class SessionsDoor {
       principals,
       id,
       client: hello.client.slice(0, 256),
-      admission,
-      seal: new LeaseSeal(broker.log.generation, id),
+      caller,
+      seal: new LeaseTokens(broker.log.generation, id),
       cancel: (call, by, done) => finder.cancel(call, by, done),
       frames: this.frames,
       broker,

@@ -1,8 +1,8 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { ConsumerSpec } from '../../broker/owner/consumer.ts';
-import type { Seat } from '../../broker/sessions/binding.ts';
+import type { Binding } from '../../broker/sessions/binding.ts';
 import { seatOf } from '../../broker/sessions/binding.ts';
-import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { bareName, checkQualified, isBroadcast } from '../../core/namespace.ts';
 import { checkAgentId, MAX_NAME_BYTES, replyMailbox } from '../../core/mailbox-name.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
@@ -10,7 +10,7 @@ import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
 
 /** Shared by all attachments without filters, which are nearly all of them. */
 const NOTHING: ReadonlySet<string> = new Set();
-const NOBODY: readonly Seat[] = [];
+const NOBODY: readonly Binding[] = [];
 /** The most types that an attachment can be for. The list must fit into a message to another broker. */
 const MAX_TYPES = 10_000;
 
@@ -36,21 +36,21 @@ interface Attachment {
   readonly mailbox: string;
   readonly spec: ConsumerSpec;
   window: number;
-  seats: Seat[];
+  seats: Binding[];
   /** Seats that no owner serves yet. */
-  waiting: readonly Seat[];
+  waiting: readonly Binding[];
   attached: (() => void) | undefined;
 }
 
 /** The attachments of a session, by the numbers that its client chose. */
 export class Attachments {
   private readonly broker: Broker;
-  private readonly session: EdgeSession;
+  private readonly session: LocalSession;
   private readonly limits: AttachmentLimits;
   private readonly hosting: () => void;
   private readonly attachments = new Map<number, Attachment>();
   /** Seats by the numbers that owners know. */
-  private readonly seats = new Map<number, Seat>();
+  private readonly seats = new Map<number, Binding>();
   /** The client's number of the attachment, for each seat number that the session assigned. */
   private readonly owned = new Map<number, number>();
   private issued = OWN_NUMBERS;
@@ -61,7 +61,7 @@ export class Attachments {
   private readonly replies = new Map<string, number>();
 
   /** `hosting` is called before the session hosts another agent, and throws HubError if it may not. */
-  constructor(broker: Broker, session: EdgeSession, limits: AttachmentLimits, hosting: () => void) {
+  constructor(broker: Broker, session: LocalSession, limits: AttachmentLimits, hosting: () => void) {
     this.broker = broker;
     this.session = session;
     this.limits = limits;
@@ -74,7 +74,7 @@ export class Attachments {
   }
 
   /** The seat with that number, whether the client or the session assigned it. */
-  get(number: number): Seat | undefined {
+  get(number: number): Binding | undefined {
     return this.seats.get(number);
   }
 
@@ -93,7 +93,7 @@ export class Attachments {
     return [...this.attachments.values()];
   }
 
-  values(): IterableIterator<Seat> {
+  values(): IterableIterator<Binding> {
     return this.seats.values();
   }
 
@@ -173,7 +173,7 @@ export class Attachments {
    * Records that an owner serves the seat. When all seats of its attachment are served, the attachment's `attached` is
    * called.
    */
-  served(seat: Seat): void {
+  served(seat: Binding): void {
     const attachment = this.attachments.get(this.numberOf(seat.spec.number));
     if (!attachment || attachment.waiting.length === 0) return;
     const waiting = attachment.waiting.filter((other) => other !== seat);
@@ -185,7 +185,7 @@ export class Attachments {
   }
 
   /** Mailboxes may have moved or been split differently. Moves the seats to where they live now. */
-  reseat(): void {
+  rebind(): void {
     for (const attachment of this.attachments.values()) this.sit(attachment);
   }
 
@@ -226,8 +226,8 @@ export class Attachments {
   private sit(attachment: Attachment): void {
     const { broker } = this;
     const { mailbox, seats: former, spec } = attachment;
-    const lanes = broker.atlas.lanes(mailbox);
-    const fits = (seat: Seat): boolean =>
+    const lanes = broker.atlas.partitions(mailbox);
+    const fits = (seat: Binding): boolean =>
       lanes.length === former.length &&
       lanes.includes(seat.mailbox) &&
       seat.shard === broker.shardOf(seat.mailbox);
@@ -252,7 +252,7 @@ export class Attachments {
     for (const seat of fresh) broker.seating.attach(seat, this.session);
   }
 
-  private leave(seat: Seat): void {
+  private leave(seat: Binding): void {
     const { number } = seat.spec;
     this.seats.delete(number);
     this.broker.seating.detach(seat, this.session.session);

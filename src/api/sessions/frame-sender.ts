@@ -4,7 +4,7 @@ import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
 import { ServerFrameSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Names } from '../../wire/native/namespace-mapper.ts';
+import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
 import type { ServerFrameWriter } from '../../wire/native/server-frame.ts';
 import type { FramePool } from './frame-pool.ts';
 
@@ -22,7 +22,7 @@ export const RESUMED = 'the session was resumed by a later connection';
 export interface Transport {
   /** The address of the client, for people. */
   readonly peer: string;
-  /** Whether a frame is still being sent. Once it has been, {@link Outbound.drained} must be called. */
+  /** Whether a frame is still being sent. Once it has been, {@link FrameSender.drained} must be called. */
   readonly busy: boolean;
   /**
    * Sends a frame. The caller may reuse its bytes afterwards. Returns false if no more should be sent until {@link
@@ -34,17 +34,17 @@ export interface Transport {
 }
 
 /** Sends frames to the client of a session, one at a time, over its current connection. */
-export class Outbound {
+export class FrameSender {
   transport: Transport | undefined;
   private readonly clock: Clock;
-  private readonly names: Names;
+  private readonly names: NamespaceMapper;
   private readonly pool: FramePool;
   /** The next frame, if there is anything in it. */
   private frame: ServerFrameWriter | undefined;
   private writable = false;
   private scheduled = false;
 
-  constructor(clock: Clock, names: Names, pool: FramePool) {
+  constructor(clock: Clock, names: NamespaceMapper, pool: FramePool) {
     this.clock = clock;
     this.names = names;
     this.pool = pool;

@@ -5,7 +5,7 @@ const MISMATCHES = 2;
  * The leases that a session holds, reduced to a count and a hash. That is enough to notice when client and broker
  * disagree, see `Heartbeat` in `session.proto`.
  */
-export class InFlight {
+export class LeaseDigest {
   count = 0;
   private bits = 0;
   private mismatches = 0;

@@ -14,7 +14,7 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] };
  * When the lease comes back, the original tag is restored; for a made-up lease, the result is wrong. All brokers of a
  * cluster have the same key.
  */
-export class LeaseSeal {
+export class LeaseTokens {
   private readonly key: IdKey;
   private readonly sealed: Mutable<LeaseName> = {
     shard: 0,

@@ -2,12 +2,12 @@ import type { Broker } from '../../broker/broker.ts';
 import { NOT_YOURS } from '../../broker/owner/consumer.ts';
 import type { Deliveries } from '../../broker/owner/lease-table.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
-import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { HubError } from '../../std/errors.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import { Lease, leaseBytes, leaseHash, nameOf } from '../../wire/native/lease.ts';
-import { InFlight } from './lease-digest.ts';
-import type { LeaseSeal } from './lease-token.ts';
+import { LeaseDigest } from './lease-digest.ts';
+import type { LeaseTokens } from './lease-token.ts';
 
 /** What a client was expected to hold at some moment. */
 interface Asked {
@@ -21,10 +21,10 @@ const NONE: Deliveries = new Map();
 
 /** The dependencies of {@link SessionLeases}. */
 export interface SessionLeasesOptions {
-  readonly session: EdgeSession;
+  readonly session: LocalSession;
   readonly broker: Broker;
   /** Masks leases for the client, so that it can't make any up. */
-  readonly seal: LeaseSeal;
+  readonly seal: LeaseTokens;
   /** Tells the client that it does not hold a lease, given in the form that the client knows. */
   readonly abort: (lease: Uint8Array, reason: string) => void;
 }
@@ -37,7 +37,7 @@ export class SessionLeases {
   /** The lease that {@link open} or {@link openIn} read last. */
   readonly lease = new Lease();
   private readonly options: SessionLeasesOptions;
-  private readonly held = new InFlight();
+  private readonly held = new LeaseDigest();
   /** What the client held when it was asked for the list of its leases. Undefined if no answer is pending. */
   private asked: Asked | undefined;
 

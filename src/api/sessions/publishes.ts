@@ -1,15 +1,15 @@
 import type { Broker } from '../../broker/broker.ts';
-import { Ticket } from '../../broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
-import type { Clearance } from './session-auth.ts';
+import type { SessionAuth } from './session-auth.ts';
 import { durabilityOf, durabilityRefusal } from '../tasks/durability.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
-import type { Outbound, Transport } from './frame-sender.ts';
-import type { Principals } from '../quotas/principal-quotas.ts';
+import type { FrameSender, Transport } from './frame-sender.ts';
+import type { PrincipalQuotas } from '../quotas/principal-quotas.ts';
 import { PublishReport } from '../tasks/publish-report.ts';
-import type { Tenant } from '../quotas/namespace-quotas.ts';
+import type { NamespaceQuota } from '../quotas/namespace-quotas.ts';
 import type { Traffic } from './traffic.ts';
 
 /** The dependencies of {@link SessionPublishes}. */
@@ -17,12 +17,12 @@ export interface SessionPublishesOptions {
   readonly session: string;
   readonly clock: Clock;
   readonly broker: Broker;
-  readonly tenant: Tenant;
-  readonly principals: Principals | undefined;
-  readonly clearance: Clearance;
+  readonly tenant: NamespaceQuota;
+  readonly principals: PrincipalQuotas | undefined;
+  readonly clearance: SessionAuth;
   /** Whether the session receives the results of that agent. */
   readonly reads: (agent: string) => boolean;
-  readonly outbound: Outbound;
+  readonly outbound: FrameSender;
   readonly traffic: Traffic;
 }
 
@@ -90,8 +90,8 @@ export class SessionPublishes {
     this.waiting.set(key, pending);
     const level = durabilityOf(broker.log.durability);
     const report = new PublishReport(checked);
-    const held = principals?.hold(clearance.admission, tasks.bytes);
-    const ticket = new Ticket(tasks.count, ({ refused }) => {
+    const held = principals?.hold(clearance.caller, tasks.bytes);
+    const ticket = new BatchAck(tasks.count, ({ refused }) => {
       held?.release();
       this.waiting.delete(key);
       this.follow();
@@ -110,7 +110,7 @@ export class SessionPublishes {
     tenant.intake.publish(bytes, tasks, {
       origin: session,
       reads,
-      guard: clearance.admission.guard(clearance.rights),
+      guard: clearance.caller.guard(clearance.permissions),
       refusal: held?.refusal,
       ticket,
       traffic,

@@ -1,7 +1,7 @@
 import { HubError } from '../../std/errors.ts';
-import type { Rights } from '../../auth/policy/permissions.ts';
+import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Admission } from '../../auth/access-control.ts';
+import type { Caller } from '../../auth/access-control.ts';
 
 /** A session whose client can be asked for new credentials. */
 interface Cleared {
@@ -10,9 +10,9 @@ interface Cleared {
 }
 
 /** The credentials that the client of a session presented with its latest connection, and what they allow now. */
-export class Clearance {
-  admission: Admission;
-  rights: Rights;
+export class SessionAuth {
+  caller: Caller;
+  permissions: Permissions;
   private readonly graceMs: number;
   /** Whether the credentials were withdrawn. */
   private withdrawn = false;
@@ -22,22 +22,22 @@ export class Clearance {
   /**
    * @param graceMs how long a client has to reconnect with new credentials once the old ones are void, in milliseconds.
    */
-  constructor(admission: Admission, graceMs: number) {
-    this.admission = admission;
-    this.rights = admission.rights;
+  constructor(caller: Caller, graceMs: number) {
+    this.caller = caller;
+    this.permissions = caller.permissions;
     this.graceMs = graceMs;
   }
 
   /** The client has presented credentials again. Call {@link review} to evaluate them. */
-  renew(admission: Admission): void {
-    this.admission = admission;
+  renew(caller: Caller): void {
+    this.caller = caller;
     this.askedAt = 0;
   }
 
   /** Evaluates the credentials under the current policy, with the current groups. */
   review(): void {
-    this.withdrawn = !this.admission.stands();
-    this.rights = this.admission.judged();
+    this.withdrawn = !this.caller.isStillValid();
+    this.permissions = this.caller.currentPermissions();
   }
 
   /** The reason why the client may not make that attachment, or `undefined` if it may. */
@@ -46,13 +46,13 @@ export class Clearance {
     agent,
     listener,
   }: Pick<Attach, 'mailbox' | 'agent' | 'listener'>): HubError | undefined {
-    const { rights } = this;
-    if (!rights.limited) return undefined;
+    const { permissions } = this;
+    if (!permissions.limited) return undefined;
     if (agent !== '' && agent !== mailbox) {
-      const refusal = rights.refusal({ does: 'be', to: agent }, 'agent');
+      const refusal = permissions.refusal({ verb: 'be', resource: agent }, 'agent');
       if (refusal) return refusal;
     }
-    return rights.refusal({ does: listener ? 'read' : 'work', to: mailbox }, 'mailbox');
+    return permissions.refusal({ verb: listener ? 'read' : 'work', resource: mailbox }, 'mailbox');
   }
 
   /**
@@ -60,7 +60,7 @@ export class Clearance {
    * if it does not do so in time.
    */
   check(now: number, session: Cleared): void {
-    const { source, expiresAt } = this.admission.principal;
+    const { source, expiresAt } = this.caller.principal;
     if (!this.withdrawn && now < expiresAt) {
       this.askedAt = 0;
       return;

@@ -3,9 +3,9 @@ import type { Clock } from '../../std/clock.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Consumer, Progress } from '../../broker/owner/consumer.ts';
 import type { Done } from '../../std/done.ts';
-import type { Seat } from '../../broker/sessions/binding.ts';
-import type { EdgeSession } from '../../broker/sessions/registry.ts';
-import { Ticket } from '../../broker/ingress/batch-ack.ts';
+import type { Binding } from '../../broker/sessions/binding.ts';
+import type { LocalSession } from '../../broker/sessions/registry.ts';
+import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { ClientFrameVisitor, Ranges } from '../../wire/native/client-frame.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
 import type {
@@ -23,20 +23,20 @@ import type {
 } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import { Attachments, OWN_NUMBERS } from './attachments.ts';
-import type { Admission } from '../../auth/access-control.ts';
-import { Clearance } from './session-auth.ts';
+import type { Caller } from '../../auth/access-control.ts';
+import { SessionAuth } from './session-auth.ts';
 import { durabilityOf } from '../tasks/durability.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
 import type { FramePool } from './frame-pool.ts';
-import type { LeaseSeal } from './lease-token.ts';
+import type { LeaseTokens } from './lease-token.ts';
 import type { Transport } from './frame-sender.ts';
-import { Outbound, RESUMED } from './frame-sender.ts';
-import type { Principals } from '../quotas/principal-quotas.ts';
+import { FrameSender, RESUMED } from './frame-sender.ts';
+import type { PrincipalQuotas } from '../quotas/principal-quotas.ts';
 import { SessionLeases } from './leases.ts';
 import { SessionPublishes } from './publishes.ts';
 import { SessionSettlements } from './settlements.ts';
-import type { TaskFinder } from '../tasks/lookup.ts';
-import type { Tenant } from '../quotas/namespace-quotas.ts';
+import type { TaskLookup } from '../tasks/lookup.ts';
+import type { NamespaceQuota } from '../quotas/namespace-quotas.ts';
 import { Traffic } from './traffic.ts';
 
 /** Settings shared by all sessions of a broker. Clients are told most of them in `Welcome`. Times in milliseconds. */
@@ -58,14 +58,14 @@ export interface SessionOptions {
   readonly id: string;
   readonly client: string;
   /** The caller that opened it. */
-  readonly admission: Admission;
-  readonly tenant: Tenant;
+  readonly caller: Caller;
+  readonly tenant: NamespaceQuota;
   /** Cancels a task on behalf of the client. */
-  readonly cancel: TaskFinder['cancel'];
+  readonly cancel: TaskLookup['cancel'];
   /** See `SessionLeasesOptions`. */
-  readonly seal: LeaseSeal;
+  readonly seal: LeaseTokens;
   /** The limits of its principal. Absent if principals have none of their own. */
-  readonly principals: Principals | undefined;
+  readonly principals: PrincipalQuotas | undefined;
   /** Shared by all sessions. */
   readonly frames: FramePool;
   readonly broker: Broker;
@@ -91,25 +91,25 @@ interface Opening {
  * A session outlives its connection. While it has none, the owners withhold deliveries. When the client has
  * reconnected, both sides repeat what the other one has not acknowledged.
  */
-export class Session implements EdgeSession, ClientFrameVisitor {
+export class Session implements LocalSession, ClientFrameVisitor {
   readonly session: string;
   readonly client: string;
   readonly stays = false;
   readonly startedAt: number;
   /** The namespace that it is in. */
-  readonly tenant: Tenant;
+  readonly tenant: NamespaceQuota;
   incarnation = 0;
   private readonly options: SessionOptions;
   private readonly broker: Broker;
-  private readonly outbound: Outbound;
-  private readonly clearance: Clearance;
+  private readonly outbound: FrameSender;
+  private readonly clearance: SessionAuth;
   private readonly attachments: Attachments;
   private readonly leases: SessionLeases;
   private readonly publishes: SessionPublishes;
   private readonly settlements: SessionSettlements;
   private readonly tasks = new Traffic();
   /** Attachments that owners had something for while the connection was full. */
-  private readonly starving = new Set<number>();
+  private readonly blocked = new Set<number>();
   private opening: Opening | undefined;
   private heardAt = 0;
   /** How many times {@link checkAlive} was called since. */
@@ -124,10 +124,10 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     this.client = options.client;
     this.startedAt = clock.now();
     this.tenant = tenant;
-    const outbound = (this.outbound = new Outbound(clock, tenant.names, options.frames));
-    const clearance = (this.clearance = new Clearance(options.admission, settings.graceMs));
+    const outbound = (this.outbound = new FrameSender(clock, tenant.names, options.frames));
+    const clearance = (this.clearance = new SessionAuth(options.caller, settings.graceMs));
     const attachments = (this.attachments = new Attachments(broker, this, settings, () => {
-      principals?.host(clearance.admission);
+      principals?.host(clearance.caller);
       tenant.host();
     }));
     const abort = (lease: Uint8Array, reason: string): void => this.sayAborted(lease, reason);
@@ -172,14 +172,14 @@ export class Session implements EdgeSession, ClientFrameVisitor {
 
   /** The name of the principal that it belongs to. */
   get principal(): string {
-    return this.clearance.admission.principal.name;
+    return this.clearance.caller.principal.name;
   }
 
   get namespace(): string {
     return this.tenant.names.namespace;
   }
 
-  seats(): Iterable<Seat> {
+  seats(): Iterable<Binding> {
     return this.attachments.values();
   }
 
@@ -187,16 +187,16 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     return this.tasks.take();
   }
 
-  seat(attachment: number): Seat | undefined {
+  seat(attachment: number): Binding | undefined {
     return this.attachments.get(attachment);
   }
 
-  attached(seat: Seat): void {
+  attached(seat: Binding): void {
     this.attachments.served(seat);
   }
 
-  reseat(): void {
-    this.attachments.reseat();
+  rebind(): void {
+    this.attachments.rebind();
   }
 
   // ── Its connection ───────────────────────────────────────────────────────────────────────────
@@ -204,13 +204,13 @@ export class Session implements EdgeSession, ClientFrameVisitor {
   /**
    * The client has connected or reconnected. {@link opened} follows once the rest of the first frame has been handled.
    */
-  connect(transport: Transport, hello: Hello, resumed: boolean, admission: Admission): void {
+  connect(transport: Transport, hello: Hello, resumed: boolean, caller: Caller): void {
     const { options, broker, outbound } = this;
     const { settings } = options;
-    this.clearance.renew(admission);
+    this.clearance.renew(caller);
     outbound.connect(transport);
     this.opening = { greeted: false, attachments: new Set(), isComplete: hello.attachmentsComplete };
-    this.starving.clear();
+    this.blocked.clear();
     this.leases.reconnected();
     this.heard(options.clock.now());
     this.incarnation = hello.incarnation;
@@ -236,7 +236,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
       },
     });
     if (resumed) this.leases.resumed(hello.inFlight);
-    this.rejudge();
+    this.reauthorize();
   }
 
   /**
@@ -252,7 +252,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     if (isComplete || attachments.size > 0)
       for (const { number } of this.attachments.all()) if (!attachments.has(number)) this.leave(number);
     this.broker.relay.pause(this.session, false);
-    this.starving.clear();
+    this.blocked.clear();
     for (const seat of this.attachments.values()) this.broker.seating.resume(seat);
   }
 
@@ -272,10 +272,10 @@ export class Session implements EdgeSession, ClientFrameVisitor {
   drained(): void {
     this.outbound.drained();
     this.broker.relay.pause(this.session, false);
-    if (this.starving.size === 0) return;
-    const starving = [...this.starving];
-    this.starving.clear();
-    for (const number of starving) {
+    if (this.blocked.size === 0) return;
+    const blocked = [...this.blocked];
+    this.blocked.clear();
+    for (const number of blocked) {
       const seat = this.attachments.get(number);
       if (seat) this.broker.seating.resume(seat);
     }
@@ -318,7 +318,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     this.outbound.rest();
   }
 
-  rejudge(): void {
+  reauthorize(): void {
     this.clearance.review();
     for (const { number, mailbox, spec } of this.attachments.all()) {
       const refusal = this.clearance.refusal({ mailbox, agent: spec.agent, listener: spec.listener });
@@ -338,8 +338,8 @@ export class Session implements EdgeSession, ClientFrameVisitor {
 
   ready(consumer: Consumer): boolean {
     if (this.takesMore) return true;
-    if (this.starving.size === 0) this.broker.metrics.stalls.add();
-    this.starving.add(consumer.spec.number);
+    if (this.blocked.size === 0) this.broker.metrics.stalls.add();
+    this.blocked.add(consumer.spec.number);
     return false;
   }
 
@@ -410,7 +410,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
       // The former one is not among those that a client lists when it comes back.
       if (isFirst && !this.attachments.has(attach)) this.leave(attachment);
       const refusal = this.clearance.refusal(attach);
-      if (refusal) this.clearance.admission.refuse(refusal);
+      if (refusal) this.clearance.caller.refuse(refusal);
       this.attachments.add(attach, this.options.clock.now(), answer);
     } catch (error) {
       answer(refusalOf(0, toHubError(error)));
@@ -423,7 +423,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
 
   private leave(attachment: number): void {
     this.attachments.remove(attachment);
-    this.starving.delete(attachment);
+    this.blocked.delete(attachment);
   }
 
   publish(
@@ -439,7 +439,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void {
     if (this.ended) return;
     const { outbound } = this;
-    const ticket = new Ticket(settlements.count, ({ refused }) => {
+    const ticket = new BatchAck(settlements.count, ({ refused }) => {
       if (refused.length === 0) return outbound.settled(batch);
       const refusals = refused.map(({ index, error }) => refusalOf(index, error));
       outbound.say({ settleAck: [{ batch: BigInt(batch), refused: refusals }] });
@@ -483,7 +483,7 @@ export class Session implements EdgeSession, ClientFrameVisitor {
     // It may be about a task that is just being published.
     this.publishes.after(() => {
       try {
-        this.options.cancel(this.tenant.names.entering(call), this.clearance.admission, answer);
+        this.options.cancel(this.tenant.names.entering(call), this.clearance.caller, answer);
       } catch (error) {
         answer(toHubError(error), undefined);
       }

@@ -1,8 +1,8 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
-import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { settle } from '../../broker/owner/settlement.ts';
-import type { Ticket } from '../../broker/ingress/batch-ack.ts';
+import type { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { Clock } from '../../std/clock.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
@@ -18,7 +18,7 @@ const ROOM_BYTES = 64 * 1024;
 
 /** The dependencies of {@link SessionSettlements}. */
 export interface SessionSettlementsOptions {
-  readonly session: EdgeSession;
+  readonly session: LocalSession;
   readonly leases: SessionLeases;
   readonly broker: Broker;
   readonly clock: Clock;
@@ -37,7 +37,7 @@ export class SessionSettlements {
   }
 
   /** Handles the serialized settlements in `bytes`. The ticket receives the outcome of each. */
-  take(bytes: Uint8Array, settlements: Ranges, ticket: Ticket): void {
+  take(bytes: Uint8Array, settlements: Ranges, ticket: BatchAck): void {
     const now = this.options.clock.now();
     /** For each owner on this broker: index, start and end of every settlement that it accepted. */
     const taken = new Map<Owner, number[]>();
@@ -94,7 +94,7 @@ export class SessionSettlements {
     start: number,
     end: number,
     index: number,
-    ticket: Ticket,
+    ticket: BatchAck,
   ): void {
     const { broker, session } = this.options;
     broker.seating.settleElsewhere(session, shard, bytes, start, end, (error) => {

@@ -1,8 +1,8 @@
 import type { Broker } from '../../broker/broker.ts';
 import type { ConsumerSpec } from '../../broker/owner/consumer.ts';
-import type { Seat } from '../../broker/sessions/binding.ts';
+import type { Binding } from '../../broker/sessions/binding.ts';
 import { seatOf } from '../../broker/sessions/binding.ts';
-import type { EdgeSession } from '../../broker/sessions/registry.ts';
+import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
 import { CreditWindow } from '../../core/credit.ts';
 import type { ServerCall } from '../../grpc/call.ts';
@@ -10,9 +10,9 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import { statusOf } from '../../obs/internal-errors.ts';
-import type { Act } from '../../auth/policy/permissions.ts';
-import type { Admission } from '../../auth/access-control.ts';
-import type { Tenant } from '../quotas/namespace-quotas.ts';
+import type { Action } from '../../auth/policy/permissions.ts';
+import type { Caller } from '../../auth/access-control.ts';
+import type { NamespaceQuota } from '../quotas/namespace-quotas.ts';
 
 /**
  * A stream that accepts no data for this long, in milliseconds, is closed. It is long because many agents work in the
@@ -27,7 +27,7 @@ const STALLED = new HubError(
 /** The allowed backlog follows the client's speed, averaged over about this time, in milliseconds. */
 const SMOOTHING_MS = 100;
 /** How many messages may wait that are lost if the stream has no room for them. */
-const FLEETING = 1000;
+const MAX_BEST_EFFORT = 1000;
 /** How many bytes may wait for a stream. A single message may be larger. */
 const WAITING_BYTES = 1024 * 1024;
 
@@ -38,25 +38,25 @@ export type Translate = (bytes: Uint8Array, start: number, end: number, accepted
 export type Wanted = Pick<ConsumerSpec, 'agent' | 'types' | 'taskIds'>;
 
 /** The caller that subscribed, and the right that it needs for as long as the stream is open. */
-export interface Leave {
-  readonly admission: Admission;
-  readonly needs: Act & { readonly field: string };
+export interface Grant {
+  readonly caller: Caller;
+  readonly needs: Action & { readonly field: string };
 }
 
-/** The dependencies of a {@link Subscriber}. */
+/** The dependencies of a {@link Subscription}. */
 export interface SubscriberOptions {
   /** 16 hexadecimal digits. */
   readonly id: string;
   /** The kind of stream, for people. */
   readonly client: string;
-  readonly tenant: Pick<Tenant, 'names' | 'delivered'>;
+  readonly tenant: Pick<NamespaceQuota, 'names' | 'delivered'>;
   readonly broker: Broker;
   readonly call: ServerCall<Buffer, Buffer>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Whether it counts as an active agent. */
   readonly works: boolean;
-  readonly leave: Leave;
+  readonly leave: Grant;
   /** Called when the stream has ended, whoever ended it. */
   readonly ended: () => void;
 }
@@ -68,7 +68,7 @@ export interface SubscriberOptions {
  * All messages of one turn of the event loop are written together, and only one write is in progress at a time. How
  * much may wait follows the speed of the client, because all of it is lost if the connection breaks.
  */
-export class Subscriber implements EdgeSession {
+export class Subscription implements LocalSession {
   readonly session: string;
   readonly incarnation = 0;
   readonly stays = true;
@@ -79,7 +79,7 @@ export class Subscriber implements EdgeSession {
   readonly principal: string;
   private readonly options: SubscriberOptions;
   private readonly credit = new CreditWindow({ acknowledged: false, smoothingMs: SMOOTHING_MS });
-  private taking: Seat[] = [];
+  private taking: Binding[] = [];
   private subscription: { readonly mailbox: string; readonly spec: ConsumerSpec } | undefined;
   private translate: Translate | undefined;
   private waiting: Buffer[] = [];
@@ -100,7 +100,7 @@ export class Subscriber implements EdgeSession {
     this.session = options.id;
     this.client = options.client;
     this.agents = options.works ? 1 : 0;
-    this.principal = options.leave.admission.principal.name;
+    this.principal = options.leave.caller.principal.name;
     this.peer = call.getPeer();
     call.on('close', () => this.gone());
   }
@@ -127,14 +127,14 @@ export class Subscriber implements EdgeSession {
       maxWindow: 1,
     };
     this.subscription = { mailbox, spec };
-    this.reseat();
+    this.rebind();
   }
 
-  reseat(): void {
+  rebind(): void {
     const { broker } = this.options;
     if (!this.subscription) return;
     const { mailbox, spec } = this.subscription;
-    const lanes = broker.atlas.lanes(mailbox);
+    const lanes = broker.atlas.partitions(mailbox);
     const former = this.taking;
     const same = lanes.every(
       (lane, at) => former[at]?.mailbox === lane && former[at].shard === broker.shardOf(lane),
@@ -149,7 +149,7 @@ export class Subscriber implements EdgeSession {
     return this.options.tenant.names.namespace;
   }
 
-  seats(): Iterable<Seat> {
+  seats(): Iterable<Binding> {
     return this.taking;
   }
 
@@ -157,7 +157,7 @@ export class Subscriber implements EdgeSession {
     return [];
   }
 
-  seat(attachment: number): Seat | undefined {
+  seat(attachment: number): Binding | undefined {
     return this.taking[attachment - 1];
   }
 
@@ -174,7 +174,7 @@ export class Subscriber implements EdgeSession {
    * is lost.
    */
   offer(message: Buffer): boolean {
-    const fits = this.hasRoom(FLEETING);
+    const fits = this.hasRoom(MAX_BEST_EFFORT);
     if (fits) this.send(message);
     return fits;
   }
@@ -218,19 +218,19 @@ export class Subscriber implements EdgeSession {
   /** The protocol can't ask clients to reconnect. */
   goAway(): void {}
 
-  rejudge(): void {
-    const { admission, needs } = this.options.leave;
-    if (!admission.stands()) {
+  reauthorize(): void {
+    const { caller, needs } = this.options.leave;
+    if (!caller.isStillValid()) {
       return this.end(
         new HubError('unauthenticated', 'the token was withdrawn; subscribe again with a new one'),
       );
     }
-    const refusal = admission.judged().refusal(needs, needs.field);
+    const refusal = caller.currentPermissions().refusal(needs, needs.field);
     if (refusal) this.end(refusal);
   }
 
   checkAlive(now: number): void {
-    if (now >= this.options.leave.admission.principal.expiresAt) {
+    if (now >= this.options.leave.caller.principal.expiresAt) {
       return this.end(
         new HubError('unauthenticated', 'the token has expired; subscribe again with a new one'),
       );

@@ -1,31 +1,31 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
-import { factsOf } from '../../broker/owner/task-fields.ts';
+import { fieldsOf } from '../../broker/owner/task-fields.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { Done } from '../../std/done.ts';
-import type { Codec, Question, Scoped } from '../../broker/rpc/method.ts';
-import { message, scopedQuestionOf } from '../../broker/rpc/method.ts';
-import type { Served, ShardQuestion } from '../../broker/rpc/router.ts';
+import type { Codec, RpcMethod, Scoped } from '../../broker/rpc/method.ts';
+import { message, scopedRpcMethodOf } from '../../broker/rpc/method.ts';
+import type { Served, ShardRpc } from '../../broker/rpc/router.ts';
 import { scanTasks, stateOf, viewSlot } from '../../broker/tasks/views.ts';
 import { laneOf } from '../../core/placement/rules.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
-import { BROADCAST, deadMailbox, livingMailbox } from '../../core/mailbox-name.ts';
+import { BROADCAST, deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { ListTasksRequest, ListTasksResponse, TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
-  Broker as BrokerService,
+  Broker as BrokerDescriptor,
   ListTasksResponseSchema,
   TaskState,
   TaskStateSchema,
   TaskViewSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { SpanReader } from '../../wire/codec/bounded-reader.ts';
-import type { Admission } from '../../auth/access-control.ts';
+import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import type { Caller } from '../../auth/access-control.ts';
 import { pageSize } from '../page.ts';
-import { concealed } from './lookup.ts';
+import { redact } from './lookup.ts';
 
 /** The size limit of a page with more than one task, in bytes, so that it fits into one message between brokers. */
 const PAGE_BYTES = 3 * 1024 * 1024;
@@ -49,12 +49,12 @@ interface Part {
 export class TaskList {
   private readonly broker: Broker;
   private readonly clock: Clock;
-  private readonly question: ShardQuestion<Scoped<ListTasksRequest>, Part>;
+  private readonly question: ShardRpc<Scoped<ListTasksRequest>, Part>;
 
   constructor(broker: Broker, clock: Clock) {
     this.broker = broker;
     this.clock = clock;
-    this.question = broker.router.aboutShards(QUESTION, true, (request, shards, done) =>
+    this.question = broker.router.defineShardRpc(QUESTION, true, (request, shards, done) =>
       this.local(request, shards, done),
     );
   }
@@ -63,10 +63,10 @@ export class TaskList {
    * Returns one page. The caller needs the right to read the mailbox, or to be the requester that it filters by. Dead
    * letters of a mailbox are left out if it may not read them, and did not ask for them.
    */
-  list(request: ListTasksRequest, admission: Admission, done: Done<ListTasksResponse>): void {
+  list(request: ListTasksRequest, caller: Caller, done: Done<ListTasksResponse>): void {
     const { broker, question } = this;
     const { mailbox, requester, states } = request;
-    const { rights, names } = admission;
+    const { permissions, names } = caller;
     const size = pageSize(request.pageSize);
     parseToken(request.pageToken);
     for (const state of states) {
@@ -78,17 +78,17 @@ export class TaskList {
       else {
         const page = pageOf(served.answers, size);
         page.missingPools = served.missingPools;
-        for (const view of page.tasks) concealed(view, rights);
+        for (const view of page.tasks) redact(view, permissions);
         done(undefined, page);
       }
     };
     if (mailbox !== '') checkQualified(mailbox, 'mailbox');
-    const isAsker = requester !== '' && rights.may({ does: 'be', to: requester });
-    if (!isAsker) admission.require({ does: 'read', to: mailbox === '' ? BROADCAST : mailbox }, 'mailbox');
+    const isAsker = requester !== '' && permissions.may({ verb: 'be', resource: requester });
+    if (!isAsker) caller.require({ verb: 'read', resource: mailbox === '' ? BROADCAST : mailbox }, 'mailbox');
     if (!isAsker && mailbox !== '') {
-      const readDead = { does: 'read', to: deadMailbox(livingMailbox(mailbox)) } as const;
-      if (states.includes(TaskState.DEAD)) admission.require(readDead, 'mailbox');
-      else if (states.length === 0 && !rights.may(readDead)) request.states = UNFINISHED;
+      const readDead = { verb: 'read', resource: deadMailbox(sourceMailbox(mailbox)) } as const;
+      if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
+      else if (states.length === 0 && !permissions.may(readDead)) request.states = UNFINISHED;
     }
     // If a mailbox has moved or is split, its tasks may be in any shard.
     const asked = { namespace: names.namespace, request };
@@ -129,7 +129,7 @@ export class TaskList {
       if (request.mailbox === '' ? !isIn(namespace, name) : !belongsTo(name, request.mailbox)) return false;
       if (request.type !== '' && types.text(tasks.type[slot]!) !== request.type) return false;
       if (states.size > 0 && !states.has(stateOf(owner, slot, now))) return false;
-      return request.requester === '' || factsOf(owner.state, slot).requester === request.requester;
+      return request.requester === '' || fieldsOf(owner.state, slot).requester === request.requester;
     };
     const visit = (owner: Owner, slot: number): boolean => {
       // The page is full, and tasks of later shards come after it.
@@ -201,7 +201,7 @@ const part: Codec<Part> = {
     return writer.take();
   },
   read(bytes) {
-    const reader = new SpanReader('a list of tasks of another broker');
+    const reader = new BoundedReader('a list of tasks of another broker');
     reader.open(bytes, 0, bytes.length);
     const more = reader.u8() === 1;
     const until = { shard: reader.u16(), order: reader.f64() };
@@ -214,14 +214,14 @@ const part: Codec<Part> = {
   },
 };
 
-const QUESTION: Question<Scoped<ListTasksRequest>, Part> = {
-  ...scopedQuestionOf(BrokerService.method.listTasks),
+const QUESTION: RpcMethod<Scoped<ListTasksRequest>, Part> = {
+  ...scopedRpcMethodOf(BrokerDescriptor.method.listTasks),
   response: part,
 };
 
 /** Whether `name` is the mailbox, or holds its dead letters or its kept results. */
 function belongsTo(name: string, mailbox: string): boolean {
-  return isPartOf(name, mailbox) || isPartOf(livingMailbox(name), mailbox);
+  return isPartOf(name, mailbox) || isPartOf(sourceMailbox(name), mailbox);
 }
 
 /** Whether `name` is the mailbox itself or one of its parts. */

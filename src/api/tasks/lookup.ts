@@ -3,8 +3,8 @@ import type { Broker } from '../../broker/broker.ts';
 import { allToEnd } from '../../broker/owner/read-barrier.ts';
 import type { Done } from '../../std/done.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
-import { message, scoped, scopedQuestionOf } from '../../broker/rpc/method.ts';
-import type { ShardQuestion } from '../../broker/rpc/router.ts';
+import { message, scoped, scopedRpcMethodOf } from '../../broker/rpc/method.ts';
+import type { ShardRpc } from '../../broker/rpc/router.ts';
 import type { Found } from '../../broker/tasks/views.ts';
 import { checkTaskId, findInLanes, resultOf, searchTasks, viewTask } from '../../broker/tasks/views.ts';
 import { waitOf } from '../../broker/tasks/wait-reason.ts';
@@ -19,7 +19,7 @@ import type {
   TaskView,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
-  Broker as BrokerService,
+  Broker as BrokerDescriptor,
   GetTaskRequestSchema,
   GetTaskResponseSchema,
   ListTasksResponseSchema,
@@ -27,8 +27,8 @@ import {
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelCall } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Rights } from '../../auth/policy/permissions.ts';
-import type { Admission } from '../../auth/access-control.ts';
+import type { Permissions } from '../../auth/policy/permissions.ts';
+import type { Caller } from '../../auth/access-control.ts';
 
 /**
  * How many tasks with the same id a broker looks for if the caller's rights are limited. Tasks that it may not see must
@@ -37,18 +37,18 @@ import type { Admission } from '../../auth/access-control.ts';
 const NAMESAKES = 100;
 
 /** Finds and cancels single tasks anywhere in the cluster, according to the rights of the caller. */
-export class TaskFinder {
+export class TaskLookup {
   private readonly broker: Broker;
   private readonly clock: Clock;
-  private readonly first: ShardQuestion<Scoped<GetTaskRequest>, GetTaskResponse>;
-  private readonly namesakes: ShardQuestion<Scoped<GetTaskRequest>, ListTasksResponse>;
+  private readonly first: ShardRpc<Scoped<GetTaskRequest>, GetTaskResponse>;
+  private readonly sameId: ShardRpc<Scoped<GetTaskRequest>, ListTasksResponse>;
 
   constructor(broker: Broker, clock: Clock) {
     const { router } = broker;
     this.broker = broker;
     this.clock = clock;
-    this.first = router.aboutShards(
-      scopedQuestionOf(BrokerService.method.getTask),
+    this.first = router.defineShardRpc(
+      scopedRpcMethodOf(BrokerDescriptor.method.getTask),
       true,
       (question, shards, done) =>
         this.findHere(question, shards, 1, (error, found) => {
@@ -56,7 +56,7 @@ export class TaskFinder {
           else done(undefined, this.responseOf(question.request, found[0]));
         }),
     );
-    this.namesakes = router.aboutShards(
+    this.sameId = router.defineShardRpc(
       {
         name: 'FindTasks',
         request: scoped(message(GetTaskRequestSchema)),
@@ -78,45 +78,50 @@ export class TaskFinder {
    * Finds a task that the caller may see. The response is empty if there is none, and the error is `permission` if the
    * caller may not know whether there is one.
    */
-  get(request: GetTaskRequest, admission: Admission, done: Done<GetTaskResponse>): void {
+  get(request: GetTaskRequest, caller: Caller, done: Done<GetTaskResponse>): void {
     const { mailbox } = request;
-    const rights = admission.judged();
+    const permissions = caller.currentPermissions();
     const answered: Done<GetTaskResponse> = (error, response) => {
       if (error) return done(error, undefined);
-      if (response.task) concealed(response.task, rights);
+      if (response.task) redact(response.task, permissions);
       // Who may work on a mailbox may see its tasks, but not what others have answered.
-      if (response.result && !rights.may({ does: 'read', to: replyMailbox(response.result.requester) }))
+      if (
+        response.result &&
+        !permissions.may({ verb: 'read', resource: replyMailbox(response.result.requester) })
+      )
         delete response.result;
       if (response.task || mailbox === '') return done(undefined, response);
       // A caller without the right to read the mailbox may not know either whether the task exists.
-      refusing(() => admission.require({ does: 'read', to: mailbox }, 'mailbox'), done, response);
+      refusing(() => caller.require({ verb: 'read', resource: mailbox }, 'mailbox'), done, response);
     };
-    this.find(request, admission, (view) => maySee(rights, view), answered);
+    this.find(request, caller, (view) => maySee(permissions, view), answered);
   }
 
   /** Cancels a task. The caller must be its requester, or have the right to manage its mailbox. */
   cancel(
     { mailbox, taskId, reason }: Pick<CancelCall, 'mailbox' | 'taskId' | 'reason'>,
-    admission: Admission,
+    caller: Caller,
     done: Done<CancelOutcome>,
   ): void {
     const { broker } = this;
-    const rights = admission.judged();
-    if (mailbox !== '' && (!rights.limited || rights.may({ does: 'manage', to: mailbox }))) {
+    const permissions = caller.currentPermissions();
+    if (mailbox !== '' && (!permissions.limited || permissions.may({ verb: 'manage', resource: mailbox }))) {
       return broker.cancel(mailbox, taskId, reason, done);
     }
     const request = create(GetTaskRequestSchema, { taskId, mailbox });
     const may = (view: TaskView): boolean =>
-      isAskedBy(rights, view) || rights.may({ does: 'manage', to: view.mailbox }) || isKnownEnd(rights, view);
-    this.find(request, admission, may, (error, response) => {
+      isAskedBy(permissions, view) ||
+      permissions.may({ verb: 'manage', resource: view.mailbox }) ||
+      isKnownEnd(permissions, view);
+    this.find(request, caller, may, (error, response) => {
       if (error) return done(error, undefined);
       const { task } = response;
       if (task) return broker.cancel(task.mailbox, taskId, reason, done);
-      if (mailbox === '' || rights.reaches(mailbox)) {
+      if (mailbox === '' || permissions.reaches(mailbox)) {
         return done(undefined, CancelOutcome.NOT_FOUND);
       }
       refusing(
-        () => admission.require({ does: 'manage', to: mailbox }, 'mailbox'),
+        () => caller.require({ verb: 'manage', resource: mailbox }, 'mailbox'),
         done,
         CancelOutcome.NOT_FOUND,
       );
@@ -128,12 +133,12 @@ export class TaskFinder {
    */
   private find(
     request: GetTaskRequest,
-    admission: Admission,
+    caller: Caller,
     fits: (view: TaskView) => boolean,
     done: Done<GetTaskResponse>,
   ): void {
     const { broker } = this;
-    const { namespace } = admission.names;
+    const { namespace } = caller.names;
     const { taskId, mailbox } = request;
     try {
       checkTaskId(taskId);
@@ -141,7 +146,7 @@ export class TaskFinder {
     } catch (error) {
       return done(toHubError(error), undefined);
     }
-    if (mailbox === '') return this.findAnywhere(request, admission, fits, done);
+    if (mailbox === '') return this.findAnywhere(request, caller, fits, done);
     const at = broker.mailboxOf(mailbox, taskId);
     const asked = create(GetTaskRequestSchema, { ...request, mailbox: at });
     this.first.ofShard(broker.shardOf(at), { namespace, request: asked }, (error, response) => {
@@ -150,23 +155,23 @@ export class TaskFinder {
       if (task) return done(undefined, fits(task) ? response : create(GetTaskResponseSchema));
       // The task may not have been moved yet to where its mailbox lives now, or be held where that lived before.
       if (broker.atlas.isUntouched) done(undefined, response);
-      else this.findAnywhere(asked, admission, fits, done);
+      else this.findAnywhere(asked, caller, fits, done);
     });
   }
 
   private findAnywhere(
     request: GetTaskRequest,
-    admission: Admission,
+    caller: Caller,
     fits: (view: TaskView) => boolean,
     done: Done<GetTaskResponse>,
   ): void {
-    const { namespace } = admission.names;
+    const { namespace } = caller.names;
     const nothing = create(GetTaskResponseSchema);
-    if (admission.judged().limited) {
+    if (caller.currentPermissions().limited) {
       const among = ({ tasks }: ListTasksResponse): TaskView | undefined => tasks.find(fits);
       const { taskId, mailbox: asked } = request;
       // What else was asked for is only taken from the task that is found.
-      return this.namesakes.ofAll(
+      return this.sameId.ofAll(
         { namespace, request: create(GetTaskRequestSchema, { taskId, mailbox: asked }) },
         (error, responses) => {
           if (error) return done(error, undefined);
@@ -237,28 +242,30 @@ export class TaskFinder {
 }
 
 /** Hides the session that holds a task from callers that may not list agents. */
-export function concealed(view: TaskView, rights: Rights): TaskView {
-  if (rights.limited && !rights.may({ does: 'admin', to: 'listAgents' })) view.sessionId = '';
+export function redact(view: TaskView, permissions: Permissions): TaskView {
+  if (permissions.limited && !permissions.may({ verb: 'admin', resource: 'listAgents' })) view.sessionId = '';
   return view;
 }
 
-function maySee(rights: Rights, view: TaskView): boolean {
-  if (!rights.limited) return true;
+function maySee(permissions: Permissions, view: TaskView): boolean {
+  if (!permissions.limited) return true;
   return (
-    isAskedBy(rights, view) || rights.may({ does: 'read', to: view.mailbox }) || isKnownEnd(rights, view)
+    isAskedBy(permissions, view) ||
+    permissions.may({ verb: 'read', resource: view.mailbox }) ||
+    isKnownEnd(permissions, view)
   );
 }
 
-function isAskedBy(rights: Rights, { requester }: TaskView): boolean {
-  return requester !== '' && rights.may({ does: 'be', to: requester });
+function isAskedBy(permissions: Permissions, { requester }: TaskView): boolean {
+  return requester !== '' && permissions.may({ verb: 'be', resource: requester });
 }
 
 /**
  * Whether all that is known about a task is that its id was used in the mailbox, and how it ended. Publishing the id
  * again would reveal as much.
  */
-function isKnownEnd(rights: Rights, { mailbox, acceptedAtMs }: TaskView): boolean {
-  return acceptedAtMs === 0n && rights.reaches(mailbox);
+function isKnownEnd(permissions: Permissions, { mailbox, acceptedAtMs }: TaskView): boolean {
+  return acceptedAtMs === 0n && permissions.reaches(mailbox);
 }
 
 function refusing<T>(check: () => void, done: Done<T>, value: T): void {

@@ -1,4 +1,4 @@
-import type { Publication } from '../../broker/ingress/ingress.ts';
+import type { PublishContext } from '../../broker/ingress/ingress.ts';
 
 /** The fields of a `PublishAck` that describe accepted tasks. */
 interface AckFields {
@@ -12,8 +12,8 @@ interface AckFields {
 export class PublishReport {
   /** The fields of the ack that have entries; `undefined` if there are none. */
   fields: AckFields | undefined;
-  /** To be included in the batch's {@link Publication}. */
-  readonly callbacks: Pick<Publication, 'assigned' | 'recipients' | 'duplicates'>;
+  /** To be included in the batch's {@link PublishContext}. */
+  readonly callbacks: Pick<PublishContext, 'assigned' | 'recipients' | 'duplicates'>;
 
   /** `checked` are the indexes in `check_duplicates`. */
   constructor(checked: ReadonlySet<number> | undefined) {

@@ -6,7 +6,7 @@ import { recipientOf } from '../../broker/owner/task-fields.ts';
 import type { Done } from '../../std/done.ts';
 import type { Codec, Scoped } from '../../broker/rpc/method.ts';
 import { nothing, scoped, text } from '../../broker/rpc/method.ts';
-import type { BrokersQuestion, ShardQuestion } from '../../broker/rpc/router.ts';
+import type { BrokerRpc, ShardRpc } from '../../broker/rpc/router.ts';
 import { qualified } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';
@@ -23,8 +23,8 @@ import {
   readResult,
 } from '../../frontend/eventbus/translate.ts';
 import { PublishResponseSchema } from '../../wire/gen/eventbus/eventbus_pb.ts';
-import { SpanReader } from '../../wire/codec/bounded-reader.ts';
-import type { Admission } from '../../auth/access-control.ts';
+import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
+import type { Caller } from '../../auth/access-control.ts';
 import { promised } from '../../auth/access-control.ts';
 
 /** `PublishResponse{success: true}`, serialized. */
@@ -33,7 +33,7 @@ export const SUCCESS = Buffer.of(0x08, 0x01);
 /** How long to wait until other brokers have received a result for all streams, in milliseconds. */
 const FOR_ALL_MS = 2000;
 
-/** The dependencies of {@link Reports}. */
+/** The dependencies of {@link SettleById}. */
 export interface ReportsOptions {
   readonly broker: Broker;
   readonly clock: Clock;
@@ -65,28 +65,28 @@ type Fate = (typeof Fate)[keyof typeof Fate];
  * delivered without a lease anywhere, preferably one that has no result yet. If there is no such task either, everybody
  * who listens gets the report.
  */
-export class Reports {
+export class SettleById {
   private readonly options: ReportsOptions;
-  private readonly results: ShardQuestion<Report<Result>, Fate>;
-  private readonly progresses: ShardQuestion<Report<Progress>, Fate>;
-  private readonly places: ShardQuestion<Scoped<string>, Place | undefined>;
-  private readonly strays: BrokersQuestion<Scoped<Buffer>, undefined>;
+  private readonly results: ShardRpc<Report<Result>, Fate>;
+  private readonly progresses: ShardRpc<Report<Progress>, Fate>;
+  private readonly places: ShardRpc<Scoped<string>, Place | undefined>;
+  private readonly strays: BrokerRpc<Scoped<Buffer>, undefined>;
 
   constructor(options: ReportsOptions) {
     const { broker, resultForAll } = options;
     const { router } = broker;
     this.options = options;
-    this.results = router.aboutShards(
+    this.results = router.defineShardRpc(
       { name: 'ReportResult', request: reportOf(readResult), response: fate },
       false,
       (request, _shards, done) => this.resultHere(request, done),
     );
-    this.progresses = router.aboutShards(
+    this.progresses = router.defineShardRpc(
       { name: 'ReportProgress', request: reportOf(readProgress), response: fate },
       false,
       (request, _shards, done) => done(undefined, this.progressHere(request)),
     );
-    this.places = router.aboutShards(
+    this.places = router.defineShardRpc(
       { name: 'AwaitedIn', request: scoped(text), response: place },
       true,
       ({ namespace, request: id }, shards, done) =>
@@ -109,27 +109,27 @@ export class Reports {
   }
 
   /** Handles an `eventbus.PublishTaskResultRequest`. Returns a serialized `PublishResponse`. */
-  async result(request: Buffer, admission: Admission): Promise<Buffer> {
+  async result(request: Buffer, caller: Caller): Promise<Buffer> {
     const said = readResult(request);
     this.checkSize(said.bytes, 'result');
-    const taken = await this.take(this.results, request, said, admission);
-    const { namespace } = admission.names;
+    const taken = await this.take(this.results, request, said, caller);
+    const { namespace } = caller.names;
     if (taken === Fate.unknown) this.strays.ofEach({ namespace, request }, FOR_ALL_MS, () => {});
     return taken === Fate.late ? late() : SUCCESS;
   }
 
   /** Handles an `eventbus.PublishTaskProgressRequest`. Returns a serialized `PublishResponse`. */
-  async progress(request: Buffer, admission: Admission): Promise<Buffer> {
+  async progress(request: Buffer, caller: Caller): Promise<Buffer> {
     const { broker, clock } = this.options;
     const said = readProgress(request);
     this.checkSize(said.bytes, 'progress');
-    const taken = await this.take(this.progresses, request, said, admission);
+    const taken = await this.take(this.progresses, request, said, caller);
     if (taken === Fate.unknown) {
       // Carries the namespace, even if there is no executor.
-      const to = qualified(admission.names.namespace, said.message.executorAgentId);
+      const to = qualified(caller.names.namespace, said.message.executorAgentId);
       const by = { to, requester: '', now: clock.now() };
       const stray = nativeProgress(said, by);
-      broker.progress.passToAll(admission.names.namespace, stray);
+      broker.progress.passToAll(caller.names.namespace, stray);
     }
     return SUCCESS;
   }
@@ -142,45 +142,46 @@ export class Reports {
    *   the caller may not broadcast.
    */
   private async take<T extends Result | Progress>(
-    question: ShardQuestion<Report<T>, Fate>,
+    question: ShardRpc<Report<T>, Fate>,
     request: Buffer,
     said: T,
-    admission: Admission,
+    caller: Caller,
   ): Promise<Fate> {
     const { taskId: id, executorAgentId } = said.message;
-    const executor = admission.names.enter(executorAgentId, 'executor_agent_id');
-    const rights = admission.judged();
-    if (rights.limited) admission.require({ does: 'be', to: executor }, 'executor_agent_id');
-    const taken = await this.takeFrom(question, request, said, admission);
-    if (taken !== Fate.unknown || rights.reaches(BROADCAST)) return taken;
+    const executor = caller.names.qualify(executorAgentId, 'executor_agent_id');
+    const permissions = caller.currentPermissions();
+    if (permissions.limited) caller.require({ verb: 'be', resource: executor }, 'executor_agent_id');
+    const taken = await this.takeFrom(question, request, said, caller);
+    if (taken !== Fate.unknown || permissions.reaches(BROADCAST)) return taken;
     throw new HubError('not_found', `there is no task ${id} that ${executor} could report on`, {
       field: 'task_id',
     });
   }
 
   private async takeFrom<T extends Result | Progress>(
-    question: ShardQuestion<Report<T>, Fate>,
+    question: ShardRpc<Report<T>, Fate>,
     request: Buffer,
     said: T,
-    admission: Admission,
+    caller: Caller,
   ): Promise<Fate> {
     const { broker } = this.options;
-    const { names } = admission;
-    const rights = admission.judged();
+    const { names } = caller;
+    const permissions = caller.currentPermissions();
     const { taskId: id, executorAgentId: executor } = said.message;
     if (Buffer.byteLength(id) > MAX_ID_BYTES) return Fate.unknown;
     const ask = (mailbox: string): Promise<Fate> =>
       promised((done) => question.ofShard(broker.shardOf(mailbox), { mailbox, request, said }, done));
     if (isAgentId(executor)) {
-      const taken = await ask(names.enter(executor, 'executor_agent_id'));
+      const taken = await ask(names.qualify(executor, 'executor_agent_id'));
       if (taken !== Fate.unknown) return taken;
     }
-    const awaits = (one: Place | undefined): boolean => one?.answered === false && rights.owns(one.mailbox);
+    const awaits = (one: Place | undefined): boolean =>
+      one?.answered === false && permissions.owns(one.mailbox);
     const asked = { namespace: names.namespace, request: id };
     const places = await promised<readonly (Place | undefined)[]>((done) =>
       this.places.ofAll(asked, done, awaits),
     );
-    const found = places.find(awaits) ?? places.find((one) => one && rights.owns(one.mailbox));
+    const found = places.find(awaits) ?? places.find((one) => one && permissions.owns(one.mailbox));
     return found ? ask(found.mailbox) : Fate.unknown;
   }
 
@@ -258,7 +259,7 @@ function reportOf<T>(read: (request: Buffer) => T): Codec<Report<T>> {
       return writer.take();
     },
     read(written) {
-      const reader = new SpanReader('a report from another broker');
+      const reader = new BoundedReader('a report from another broker');
       reader.open(written, 0, written.length);
       const mailbox = reader.longText();
       const request = written.subarray(reader.at);

@@ -1,35 +1,35 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
-import { questionOf } from '../../broker/rpc/method.ts';
-import type { ShardQuestion } from '../../broker/rpc/router.ts';
+import { rpcMethodOf } from '../../broker/rpc/method.ts';
+import type { ShardRpc } from '../../broker/rpc/router.ts';
 import { bareName, checkQualified } from '../../core/namespace.ts';
 import { parseMailbox } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
 import type { WatchTasksRequest, WatchTasksResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
-  Broker as BrokerService,
+  Broker as BrokerDescriptor,
   WatchTasksRequestSchema,
   WatchTasksResponseSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { Admission } from '../../auth/access-control.ts';
+import type { Caller } from '../../auth/access-control.ts';
 import { promised } from '../../auth/access-control.ts';
 
 /** Tells what happens to the tasks of a mailbox, whichever brokers serve it. */
 export class TaskWatch {
   private readonly broker: Broker;
-  private readonly question: ShardQuestion<WatchTasksRequest, WatchTasksResponse>;
+  private readonly question: ShardRpc<WatchTasksRequest, WatchTasksResponse>;
 
   constructor(broker: Broker) {
     this.broker = broker;
-    this.question = broker.router.aboutShards(
-      questionOf(BrokerService.method.watchTasks),
+    this.question = broker.router.defineShardRpc(
+      rpcMethodOf(BrokerDescriptor.method.watchTasks),
       true,
       (request, [shard], done) => done(undefined, broker.shards.owner(shard!)!.recorder.read(request)),
     );
   }
 
   /** Returns the events since the last call. @throws HubError `permission` if the caller may not read the mailbox. */
-  async read(request: WatchTasksRequest, admission: Admission): Promise<WatchTasksResponse> {
+  async read(request: WatchTasksRequest, caller: Caller): Promise<WatchTasksResponse> {
     const { mailbox, after } = request;
     const { atlas } = this.broker;
     checkQualified(mailbox, 'mailbox');
@@ -38,10 +38,10 @@ export class TaskWatch {
       throw new HubError('invalid', `mailbox must be an agent or type:…, not ${mailbox}`, {
         field: 'mailbox',
       });
-    admission.require({ does: 'read', to: mailbox }, 'mailbox');
+    caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
     // `shard:position`, for each shard that has a part of the mailbox.
     const positions = new Map(after.split(',').map((part) => part.split(':') as [string, string]));
-    const shards = new Set(atlas.lanes(mailbox).map((lane) => atlas.shardOf(lane)));
+    const shards = new Set(atlas.partitions(mailbox).map((lane) => atlas.shardOf(lane)));
     const answers = await Promise.all(
       [...shards].map(async (shard) => {
         // A shard that has none is new to this mailbox.

@@ -1,6 +1,6 @@
 import { bareName, DEFAULT_NAMESPACE, isIn, NAMESPACE_MARK } from '../../core/namespace.ts';
 import { laneOf } from '../../core/placement/rules.ts';
-import { BROADCAST, home, livingMailbox, parseMailbox } from '../../core/mailbox-name.ts';
+import { BROADCAST, routingKey, sourceMailbox, parseMailbox } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Grant, Policy, Rule } from './policy.ts';
 import type { Principal } from './principal.ts';
@@ -22,12 +22,17 @@ const OPEN_ACTS: ReadonlySet<string> = new Set(['metrics', 'listAgents']);
 const REMEMBERED = 65_536;
 
 /** An action, in the terms of a policy. */
-export type Act =
-  | { readonly does: Exclude<Grant, 'publish'>; readonly to: string }
-  | { readonly does: 'publish'; readonly to: string; readonly type: string; readonly requester: string };
+export type Action =
+  | { readonly verb: Exclude<Grant, 'publish'>; readonly resource: string }
+  | {
+      readonly verb: 'publish';
+      readonly resource: string;
+      readonly type: string;
+      readonly requester: string;
+    };
 
 /** Whether an action is allowed, and why. */
-export interface Verdict {
+export interface AccessDecision {
   readonly allowed: boolean;
   /** Number of the rule that allows it; 0 if none does, or none is needed. */
   readonly rule: number;
@@ -44,7 +49,7 @@ type Blanket = 'everything' | 'all but administration' | undefined;
  * Whoever may be an agent also owns its mailboxes: `planner`, `reply:planner`, and the dead letters of both. Whoever
  * works on a capability may also read it. Answers are cached, so asking again is cheap.
  */
-export class Rights {
+export class Permissions {
   /** Name of the principal. */
   readonly who: string;
   /** Whether rules apply, so that each task must be checked with {@link publishes}. */
@@ -81,22 +86,22 @@ export class Rights {
    *
    * @param namespace the only one in which the rights apply. Rules use names without their namespace.
    */
-  static of(principal: Principal, policy: Policy | undefined, namespace = principal.namespace): Rights {
+  static of(principal: Principal, policy: Policy | undefined, namespace = principal.namespace): Permissions {
     const { name, role, source } = principal;
     if (policy === undefined) {
       const blanket = role === 'admin' ? 'everything' : 'all but administration';
-      return new Rights(name, namespace, blanket, '', []);
+      return new Permissions(name, namespace, blanket, '', []);
     }
     if (role === 'admin' && source === 'token')
-      return new Rights(name, namespace, 'everything', policy.source, []);
-    return new Rights(name, namespace, undefined, policy.source, policy.rulesFor(principal));
+      return new Permissions(name, namespace, 'everything', policy.source, []);
+    return new Permissions(name, namespace, undefined, policy.source, policy.rulesFor(principal));
   }
 
   /** Decides whether an action is allowed. Names are those used inside the cluster. */
-  judge(named: Act): Verdict {
+  judge(named: Action): AccessDecision {
     const act = this.inside(named);
     if (act === undefined) return { allowed: false, rule: 0, why: 'it is in another namespace' };
-    if (act.does === 'admin' && !this.administers(act.to)) {
+    if (act.verb === 'admin' && !this.administers(act.resource)) {
       return {
         allowed: false,
         rule: 0,
@@ -106,11 +111,11 @@ export class Rights {
     if (this.blanket === 'everything')
       return { allowed: true, rule: 0, why: `${this.who} is an administrator` };
     if (this.blanket !== undefined) {
-      return act.does === 'admin' && !OPEN_ACTS.has(act.to)
+      return act.verb === 'admin' && !OPEN_ACTS.has(act.resource)
         ? { allowed: false, rule: 0, why: 'only an administrator may' }
         : { allowed: true, rule: 0, why: 'there is no policy, so agents may' };
     }
-    if (act.does === 'publish' && act.requester !== '' && !this.beRule(act.requester)) {
+    if (act.verb === 'publish' && act.requester !== '' && !this.beRule(act.requester)) {
       return this.denied(`it names ${act.requester} as the requester, which no rule lets ${this.who} be`);
     }
     const rule = this.ruleFor(act);
@@ -120,13 +125,13 @@ export class Rights {
   }
 
   /** @throws HubError `permission`, naming the field and the rules, if the action is not allowed. */
-  require(act: Act, field: string): void {
+  require(act: Action, field: string): void {
     const refusal = this.refusal(act, field);
     if (refusal) throw refusal;
   }
 
   /** The error of {@link require}, or `undefined` if the action is allowed. */
-  refusal(act: Act, field: string): HubError | undefined {
+  refusal(act: Action, field: string): HubError | undefined {
     if (this.unbounded) return undefined;
     const { allowed, why } = this.judge(act);
     return allowed
@@ -137,7 +142,7 @@ export class Rights {
   }
 
   /** Whether an action is allowed. */
-  may(act: Act): boolean {
+  may(act: Action): boolean {
     return this.unbounded || this.judge(act).allowed;
   }
 
@@ -189,18 +194,18 @@ export class Rights {
   }
 
   /** The action with names as in rules; `undefined` if it concerns another namespace. */
-  private inside(act: Act): Act | undefined {
-    if (act.does === 'admin') return act;
-    const to = this.ownName(act.to);
+  private inside(act: Action): Action | undefined {
+    if (act.verb === 'admin') return act;
+    const to = this.ownName(act.resource);
     if (to === undefined) return undefined;
-    if (act.does !== 'publish') return { ...act, to };
+    if (act.verb !== 'publish') return { ...act, resource: to };
     const requester = this.ownName(act.requester);
-    return requester === undefined ? undefined : { ...act, to, requester };
+    return requester === undefined ? undefined : { ...act, resource: to, requester };
   }
 
-  private ruleFor(act: Act): Rule | undefined {
-    const { to } = act;
-    switch (act.does) {
+  private ruleFor(act: Action): Rule | undefined {
+    const { resource: to } = act;
+    switch (act.verb) {
       case 'be':
         return this.beRule(to);
       case 'publish':
@@ -210,7 +215,7 @@ export class Rights {
       case 'read':
         return this.ownRule(to) ?? this.granting('read', wholeOf(to));
       case 'manage':
-        return this.agentsOwn(to) ?? this.granting('manage', wholeOf(livingMailbox(to)));
+        return this.agentsOwn(to) ?? this.granting('manage', wholeOf(sourceMailbox(to)));
       case 'admin':
         return this.granting('admin', to);
     }
@@ -225,7 +230,7 @@ export class Rights {
   }
 
   private agentsOwn(mailbox: string): Rule | undefined {
-    const agent = home(mailbox);
+    const agent = routingKey(mailbox);
     return mailbox !== BROADCAST && parseMailbox(agent).kind === 'agent' ? this.beRule(agent) : undefined;
   }
 
@@ -255,7 +260,7 @@ export class Rights {
     return this.rules.find(({ grants }) => grants[grant].matches(text));
   }
 
-  private denied(why: string | undefined): Verdict {
+  private denied(why: string | undefined): AccessDecision {
     const { rules, who } = this;
     // Remote callers read this, so it does not say where the file is.
     const labels = rules.slice(0, 5).map(({ number }) => number);
@@ -278,9 +283,9 @@ function wholeOf(mailbox: string): string {
   return laneOf(mailbox)?.base ?? mailbox;
 }
 
-function wordsOf(act: Act): string {
-  const { to } = act;
-  switch (act.does) {
+function wordsOf(act: Action): string {
+  const { resource: to } = act;
+  switch (act.verb) {
     case 'be':
       return `be the agent ${to}`;
     case 'publish':

@@ -7,13 +7,13 @@ export interface Refused {
 }
 
 /** Collects the outcomes of a batch whose items go different ways, and tells when all have arrived. */
-export class Ticket {
+export class BatchAck {
   readonly refused: Refused[] = [];
   private left: number;
-  private readonly settled: (ticket: Ticket) => void;
+  private readonly settled: (ticket: BatchAck) => void;
 
   /** `settled` is called once, when there are `count` outcomes; at once if `count` is 0. */
-  constructor(count: number, settled: (ticket: Ticket) => void) {
+  constructor(count: number, settled: (ticket: BatchAck) => void) {
     this.left = count;
     this.settled = settled;
     if (count === 0) settled(this);

@@ -1,12 +1,12 @@
-import type { Cluster, Vitals } from '../../cluster/cluster.ts';
-import type { Atlas } from '../../core/placement/shard-map.ts';
+import type { Cluster, LoadReport } from '../../cluster/cluster.ts';
+import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { DEFAULT_NAMESPACE } from '../../core/namespace.ts';
 import type { Log } from '../../log/log.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached } from '../../std/errors.ts';
-import type { MemoryMark } from './memory-watermark.ts';
+import type { MemoryWatermark } from './memory-watermark.ts';
 import type { Owner } from '../owner/owner.ts';
-import type { Shards } from '../shard-manager.ts';
+import type { ShardManager } from '../shard-manager.ts';
 
 /** No task is accepted while less than this share of a log's room is left. */
 export const FULL_SHARE = 0.25;
@@ -27,21 +27,21 @@ export interface MailboxLimits {
   readonly mailboxBytes: number;
 }
 
-/** Options of {@link Occupancy}. */
+/** Options of {@link CapacityTracker}. */
 export interface OccupancyOptions {
   readonly log: Log;
-  readonly atlas: Atlas;
+  readonly atlas: ShardMap;
   readonly cluster: Cluster;
-  readonly shards: Shards;
+  readonly shards: ShardManager;
   readonly limits: MailboxLimits;
-  readonly memory: MemoryMark;
+  readonly memory: MemoryWatermark;
 }
 
 /**
  * Knows how full logs and mailboxes are, and how many agents a broadcast reaches. For shards that are served here, this
  * is exact. For others, it is what their brokers reported last, at most half a second ago.
  */
-export class Occupancy {
+export class CapacityTracker {
   private readonly options: OccupancyOptions;
 
   constructor(options: OccupancyOptions) {
@@ -123,7 +123,7 @@ export class Occupancy {
   }
 
   /** What other brokers need to know to accept tasks for the shards of this one. */
-  vitals(): Pick<Vitals, 'full' | 'recipients' | 'recipientsOf'> {
+  vitals(): Pick<LoadReport, 'full' | 'recipients' | 'recipientsOf'> {
     const full: (readonly [number, string, string])[] = [];
     const counts: (readonly [number, number])[] = [];
     const recipientsOf: (readonly [number, string, number])[] = [];

@@ -1,5 +1,5 @@
 import { create, fromBinary } from '@bufbuild/protobuf';
-import type { Atlas } from '../../core/placement/shard-map.ts';
+import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId } from '../../std/hash/id-hash.ts';
 import {
@@ -11,8 +11,8 @@ import {
   isNamespace,
   namespaceOf,
 } from '../../core/namespace.ts';
-import { checkName, deadMailbox, keptMailbox, livingMailbox, replyMailbox } from '../../core/mailbox-name.ts';
-import type { Death, DeathReason, ShardState } from '../../core/shard/state.ts';
+import { checkName, deadMailbox, keptMailbox, sourceMailbox, replyMailbox } from '../../core/mailbox-name.ts';
+import type { DeadLetterInfo, DeathReason, ShardState } from '../../core/shard/state.ts';
 import { DEATHS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { checkRepeat } from '../../core/cron.ts';
@@ -35,14 +35,14 @@ const REPLY = replyMailbox('');
 const SESSION = /^([0-9a-f]{16})?$/;
 
 /** What the log gets for something from another cluster. */
-export interface Arriving {
+export interface ImportedEntry {
   readonly mailbox: string;
   readonly type: string;
   readonly entry: Uint8Array;
 }
 
 /** The task, dead letter or result in this slot, as it is sent to another cluster. `generation` is that of its log. */
-export function packed(state: ShardState, slot: number, generation: string): ImportedTask {
+export function exportTask(state: ShardState, slot: number, generation: string): ImportedTask {
   const { tasks, batches, mailboxes, deaths } = state;
   const record = batches.bytes(tasks.batch[slot]!);
   const offset = tasks.offset[slot]!;
@@ -54,7 +54,7 @@ export function packed(state: ShardState, slot: number, generation: string): Imp
   const failure = readFailure(death?.error ?? '');
   return create(ImportedTaskSchema, {
     content: { case: isResult ? 'result' : 'task', value },
-    mailbox: livingMailbox(name),
+    mailbox: sourceMailbox(name),
     resultId: isResult ? `${generation}/${entryHash(record, offset).join('-')}` : '',
     sessionId: flags & Flag.shared ? '' : originOf(state, slot),
     attempts: tasks.attempts[slot]!,
@@ -70,20 +70,20 @@ export function packed(state: ShardState, slot: number, generation: string): Imp
 }
 
 /** Converts what comes from another cluster into entries for the log of this one. */
-export class Unpacker {
+export class TaskImporter {
   private readonly key: IdKey;
-  private readonly atlas: Atlas;
+  private readonly atlas: ShardMap;
   private readonly scan: TaskScan;
 
   /** @param key the log's key for id hashes */
-  constructor(key: IdKey, atlas: Atlas) {
+  constructor(key: IdKey, atlas: ShardMap) {
     this.key = key;
     this.atlas = atlas;
     this.scan = new TaskScan(key, new TextCache(1024), true);
   }
 
-  /** @throws HubError `invalid` for what no broker can have {@link packed} */
-  unpack(task: ImportedTask): Arriving {
+  /** @throws HubError `invalid` for what no broker can have {@link exportTask} */
+  unpack(task: ImportedTask): ImportedEntry {
     const { content, mailbox, sessionId } = task;
     checkQualified(mailbox, 'mailbox');
     const namespace = namespaceOf(mailbox);
@@ -101,7 +101,7 @@ export class Unpacker {
     throw bad('task', 'must not be missing');
   }
 
-  private task(task: ImportedTask, body: Uint8Array): Arriving {
+  private task(task: ImportedTask, body: Uint8Array): ImportedEntry {
     const { scan, atlas } = this;
     scan.read(body, 0, body.length);
     const { head, type } = scan;
@@ -113,7 +113,7 @@ export class Unpacker {
     const named = isCopy ? task.mailbox : scan.mailbox;
     if (isBroadcast(named) || named.startsWith(DEAD) || named.startsWith(REPLY))
       throw bad('mailbox', 'must be that of an agent or a capability');
-    const mailbox = atlas.laneOf(named, head.hash[1]!);
+    const mailbox = atlas.partitionOf(named, head.hash[1]!);
     const hash = Uint32Array.from(head.hash);
     hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
     const words = sessionWords(task.sessionId);
@@ -127,7 +127,7 @@ export class Unpacker {
     return { mailbox: death ? DEAD + mailbox : mailbox, type, entry };
   }
 
-  private result(task: ImportedTask, body: Uint8Array): Arriving {
+  private result(task: ImportedTask, body: Uint8Array): ImportedEntry {
     const { mailbox, resultId } = task;
     if (!mailbox.startsWith(REPLY)) throw bad('mailbox', 'must be one of results');
     if (resultId === '') throw bad('result_id', 'must not be empty');
@@ -139,14 +139,14 @@ export class Unpacker {
   }
 
   /** A result in the place of its task. */
-  private kept(task: ImportedTask, body: Uint8Array): Arriving {
+  private kept(task: ImportedTask, body: Uint8Array): ImportedEntry {
     const { to, taskId, type } = readResult(body);
     checkAddress(bareName(to), 'result.to');
     if (isBroadcast(to) || !isIn(namespaceOf(task.mailbox), to))
       throw bad('result.to', 'must be an agent or a capability in the namespace of its mailbox');
     const hash = new Uint32Array(4);
     taskHash(this.key, to, taskId, hash);
-    const mailbox = this.atlas.laneOf(to, hash[1]!);
+    const mailbox = this.atlas.partitionOf(to, hash[1]!);
     hash[0] = rehashed(hash[0]!, to, mailbox);
     const entry = entryOf(task, Kind.result, resultHead(hash), hash, deathOf(task), body);
     return { mailbox: keptMailbox(mailbox), type, entry };
@@ -158,7 +158,7 @@ function entryOf(
   kind: number,
   head: EntryHead,
   hash: Uint32Array,
-  death: Death | undefined,
+  death: DeadLetterInfo | undefined,
   body: Uint8Array,
 ): Buffer {
   const deadline = Number(task.deadlineMs);
@@ -183,7 +183,7 @@ function deathOf({
   deadExecutor,
   deadStack,
   deadAtMs,
-}: ImportedTask): Death | undefined {
+}: ImportedTask): DeadLetterInfo | undefined {
   if (deadReason === '') return undefined;
   const reason = deadReason as DeathReason;
   if (!DEATHS.includes(reason)) throw bad('dead_reason', `must be one of ${DEATHS.join(', ')}`);

@@ -1,5 +1,5 @@
-import type { Atlas } from '../../core/placement/shard-map.ts';
-import type { Parcel } from '../../core/shard/outbox.ts';
+import type { ShardMap } from '../../core/placement/shard-map.ts';
+import type { OutboxMessage } from '../../core/shard/outbox.ts';
 import { fnv1aText } from '../../std/hash/fnv1a.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId, idKey } from '../../std/hash/id-hash.ts';
@@ -20,9 +20,9 @@ import { Entry, SCHEDULE_VERSION, sessionWords, versionOf } from '../../wire/rec
 import { readTasks, TasksRecordWriter } from '../../wire/records/tasks-record.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
 import { LAST_MS, rehashed, TaskScan, withId } from '../../wire/native/task-scan.ts';
-import type { Arriving } from './import-export.ts';
+import type { ImportedEntry } from './import-export.ts';
 import type { Done } from '../../std/done.ts';
-import { Ticket } from './batch-ack.ts';
+import { BatchAck } from './batch-ack.ts';
 
 /** How long an append is repeated while the log is unavailable, in milliseconds. */
 const GIVE_UP_MS = 15_000;
@@ -45,9 +45,9 @@ const AMPLE_BYTES = 8 * 1024;
 const HURRIED_BYTES = 48 * 1024;
 
 /** What the ingress needs to know about shards. The answers may be slightly out of date. */
-export interface Fullness {
+export interface Capacity {
   /** The error if the log of the shard has no room for tasks. `waiting` bytes are already on their way to it. */
-  crammed(shard: number, waiting: number): HubError | undefined;
+  logFull(shard: number, waiting: number): HubError | undefined;
   /** The error if the mailbox has reached a limit. */
   full(shard: number, mailbox: string): HubError | undefined;
   /**
@@ -71,11 +71,11 @@ export interface IngressOptions {
   readonly log: Log;
   /** Texts that it shares with the owners. */
   readonly known: TextCache;
-  readonly atlas: Atlas;
+  readonly atlas: ShardMap;
   readonly clock: Clock;
   readonly random: Random;
   readonly metrics: Metrics;
-  readonly fullness: Fullness;
+  readonly fullness: Capacity;
   /** Asks the owner which entries are duplicates. `done` is called once; without an answer, with an empty list. */
   readonly checkDuplicates: (
     shard: number,
@@ -89,14 +89,14 @@ export interface IngressOptions {
 }
 
 /** The gRPC metadata of a call. */
-export interface Carried {
+export interface CallMetadata {
   get(name: string): readonly unknown[];
 }
 
 /** Who publishes a batch, what they may publish, and where the outcomes go. */
-export interface Publication {
+export interface PublishContext {
   /** The metadata, if the batch came with a call of its own. Only traces use it. */
-  readonly carried?: Carried;
+  readonly carried?: CallMetadata;
   /** Id of the session, or ''. */
   readonly origin: string;
   /** Whether the session reads the results of this agent. Default: it does. */
@@ -109,7 +109,7 @@ export interface Publication {
    * Returns an error if the publisher has reached a limit. A task that is already in the log is acknowledged anyway.
    */
   readonly refusal?: ((index: number) => HubError | undefined) | undefined;
-  readonly ticket: Ticket;
+  readonly ticket: BatchAck;
   /** Is told the shard of each task. */
   readonly traffic?: { note(shard: number): void };
   /** Called for each task that came without an id, with its new id. */
@@ -129,13 +129,13 @@ export interface DuplicateReports {
 
 /** Items of a batch whose outcome depends on the same record. */
 interface Share {
-  readonly ticket: Ticket;
+  readonly ticket: BatchAck;
   readonly indexes: number[];
 }
 
 /** An item of a batch. */
 interface Item {
-  readonly ticket: Ticket;
+  readonly ticket: BatchAck;
   readonly index: number;
 }
 
@@ -192,7 +192,7 @@ export class Ingress {
   private appended = 0;
   private made = 0;
   private readonly idPrefix: string;
-  /** What {@link crammed} has found for the current batch, by shard. */
+  /** What {@link logFull} has found for the current batch, by shard. */
   private readonly asked = new ChurnMap<number, HubError | undefined>();
   /** What {@link full} has found for the last mailbox. */
   private last: { mailbox: string; full: HubError | undefined } = { mailbox: '', full: undefined };
@@ -207,7 +207,7 @@ export class Ingress {
   }
 
   /** Publishes the serialized tasks in `bytes`. The ticket of the publication gets the outcome of each. */
-  publish(bytes: Uint8Array, tasks: Ranges, publication: Publication): void {
+  publish(bytes: Uint8Array, tasks: Ranges, publication: PublishContext): void {
     const { batchTasks } = this.options;
     const { ticket, namespace } = publication;
     this.scan =
@@ -238,7 +238,7 @@ export class Ingress {
   forward(
     destination: number,
     source: number,
-    parcels: readonly Parcel[],
+    parcels: readonly OutboxMessage[],
     done: (error: HubError | undefined) => void,
   ): void {
     const pending = this.room(
@@ -251,7 +251,7 @@ export class Ingress {
   }
 
   /** Appends something from another cluster, unless there is no room. The ticket gets the outcome. */
-  bring(arriving: Arriving, index: number, ticket: Ticket): void {
+  import(arriving: ImportedEntry, index: number, ticket: BatchAck): void {
     const { fullness, atlas, taskBytes, level } = this.options;
     const { mailbox, entry } = arriving;
     if (versionOf(entry) > level()) return this.refuse(ticket, index, tooEarly());
@@ -260,7 +260,7 @@ export class Ingress {
     const shard = atlas.shardOf(mailbox);
     const full =
       fullness.closed() ??
-      fullness.crammed(shard, this.pending[shard]?.waiting ?? 0) ??
+      fullness.logFull(shard, this.pending[shard]?.waiting ?? 0) ??
       fullness.full(shard, mailbox);
     if (full) return this.refuse(ticket, index, full);
     const pending = this.room(shard, entry.length);
@@ -273,7 +273,7 @@ export class Ingress {
     start: number,
     end: number,
     index: number,
-    publication: Publication,
+    publication: PublishContext,
     closed: HubError | undefined,
   ): void {
     const { scan } = this;
@@ -311,7 +311,7 @@ export class Ingress {
         return this.broadcast(body, from, to, index, publication, barred);
       const shard = atlas.isPlain
         ? atlas.shardOfHash(scan.mailbox, scan.mailboxHash)
-        : this.intoLane(atlas.laneOf(scan.mailbox, scan.head.hash[1]!));
+        : this.intoLane(atlas.partitionOf(scan.mailbox, scan.head.hash[1]!));
       publication.traffic?.note(shard);
       const full = barred ?? this.full(shard, scan.mailbox);
       // It may say something else than the one that is known.
@@ -348,17 +348,17 @@ export class Ingress {
   /** Checks the room for tasks in a row to the same mailbox once, because nothing changes within a batch. */
   private full(shard: number, mailbox: string): HubError | undefined {
     if (mailbox !== this.last.mailbox)
-      this.last = { mailbox, full: this.crammed(shard) ?? this.options.fullness.full(shard, mailbox) };
+      this.last = { mailbox, full: this.logFull(shard) ?? this.options.fullness.full(shard, mailbox) };
     return this.last.full;
   }
 
   /** Checks the room in a shard once per batch, so that all tasks of the batch are treated alike. */
-  private crammed(shard: number): HubError | undefined {
+  private logFull(shard: number): HubError | undefined {
     const { asked } = this;
     if (asked.has(shard)) return asked.get(shard);
-    const crammed = this.options.fullness.crammed(shard, this.pending[shard]?.waiting ?? 0);
-    asked.set(shard, crammed);
-    return crammed;
+    const logFull = this.options.fullness.logFull(shard, this.pending[shard]?.waiting ?? 0);
+    asked.set(shard, logFull);
+    return logFull;
   }
 
   /** Readdresses the task to this mailbox, which may be the one it names. Returns the shard. */
@@ -377,7 +377,7 @@ export class Ingress {
     start: number,
     end: number,
     index: number,
-    publication: Publication,
+    publication: PublishContext,
     barred: HubError | undefined,
   ): void {
     const { fullness, log } = this.options;
@@ -388,10 +388,10 @@ export class Ingress {
       if (recipients > 0 || !fullness.isExact(shard)) shards.push(shard);
       count += recipients;
     }
-    const full = shards.reduce((error, shard) => error ?? this.crammed(shard), barred);
+    const full = shards.reduce((error, shard) => error ?? this.logFull(shard), barred);
     if (full && shards.length === 0) throw full;
     if (!full) publication.recipients(index, count);
-    const all = new Ticket(shards.length, ({ refused: [first] }) => {
+    const all = new BatchAck(shards.length, ({ refused: [first] }) => {
       if (first) return publication.ticket.refuse(index, first.error);
       if (full) publication.recipients(index, count);
       publication.ticket.done(1);
@@ -401,7 +401,7 @@ export class Ingress {
   }
 
   /** Refuses the current broadcast, unless all of these shards accepted it before. */
-  private refuseBroadcast(shards: readonly number[], error: HubError, ticket: Ticket): void {
+  private refuseBroadcast(shards: readonly number[], error: HubError, ticket: BatchAck): void {
     const hash = Uint32Array.from(this.scan.head.hash);
     const answer: Done<readonly boolean[]> = (unasked, known) => {
       if (known?.[0] === true) ticket.done(1);
@@ -419,7 +419,7 @@ export class Ingress {
     start: number,
     end: number,
     index: number,
-    ticket: Ticket,
+    ticket: BatchAck,
   ): void {
     const { scan } = this;
     const pending = this.room(shard, end - start);
@@ -435,7 +435,7 @@ export class Ingress {
   }
 
   /** The ticket gets the outcome of the entry that was written last. */
-  private share(shard: number, pending: Pending, index: number, ticket: Ticket): void {
+  private share(shard: number, pending: Pending, index: number, ticket: BatchAck): void {
     const last = pending.shares.at(-1);
     if (last?.ticket === ticket) last.indexes.push(index);
     else pending.shares.push({ ticket, indexes: [index] });
@@ -597,7 +597,7 @@ export class Ingress {
     else act();
   }
 
-  private refuse(ticket: Ticket, index: number, error: HubError): void {
+  private refuse(ticket: BatchAck, index: number, error: HubError): void {
     const { metrics } = this.options;
     metrics.refused.of(error.code).add();
     if (error.limit !== undefined) metrics.limits.of(error.limit).add();

@@ -11,7 +11,7 @@ const COLLECT_MS = 5000;
 /** Memory that a queued task takes beside its record, in bytes. */
 const TASK_BYTES = 200;
 
-/** Options of {@link MemoryMark}. */
+/** Options of {@link MemoryWatermark}. */
 export interface MemoryMarkOptions {
   readonly clock: Clock;
   readonly cluster: Cluster;
@@ -30,7 +30,7 @@ export interface MemoryMarkOptions {
  * It includes a reserve for the case that another broker dies. As all brokers hold about the same, each survivor would
  * get its share of as much as this one holds. Without the reserve, full brokers would fail one after the other.
  */
-export class MemoryMark {
+export class MemoryWatermark {
   /** Bytes in use, plus the reserve. */
   needed: number;
   private readonly options: MemoryMarkOptions;

@@ -14,8 +14,8 @@ import {
   TRACESTATE,
   writeContext,
 } from '../../wire/native/trace-context.ts';
-import type { Carried, Ingress, Publication } from './ingress.ts';
-import { Ticket } from './batch-ack.ts';
+import type { CallMetadata, Ingress, PublishContext } from './ingress.ts';
+import { BatchAck } from './batch-ack.ts';
 
 /** Where tasks are published: an {@link Ingress}, or one with traces. */
 export type Intake = Pick<Ingress, 'publish'>;
@@ -98,7 +98,7 @@ export class TaskTraces {
       .end(now);
   }
 
-  private publish(ingress: Intake, bytes: Uint8Array, tasks: Ranges, publication: Publication): void {
+  private publish(ingress: Intake, bytes: Uint8Array, tasks: Ranges, publication: PublishContext): void {
     const { spans, clock, taskBytes } = this.options;
     // `tasks` is empty again when the outcomes come.
     const { count } = tasks;
@@ -123,7 +123,7 @@ export class TaskTraces {
       places.add(from, writer.length);
     }
     const { ticket } = publication;
-    const traced = new Ticket(count, ({ refused }) => {
+    const traced = new BatchAck(count, ({ refused }) => {
       const now = clock.now();
       for (const { index, error } of refused) {
         began[index]?.end(now, error.message);
@@ -185,7 +185,7 @@ function headersOf(context: TraceContext): Uint8Array {
   return writer.take();
 }
 
-function callerOf(carried: Carried): TraceContext | undefined {
+function callerOf(carried: CallMetadata): TraceContext | undefined {
   const [parent] = carried.get(TRACEPARENT);
   if (typeof parent !== 'string') return undefined;
   const state = carried.get(TRACESTATE).filter((part) => typeof part === 'string');

@@ -4,10 +4,10 @@ import { Outcome } from '../../core/shard/state.ts';
 import type { Subscriptions } from '../../core/shard/subscription.ts';
 import { Flag, Kind, State } from '../../core/shard/task-table.ts';
 import { entryLength } from '../../wire/records/entry.ts';
-import type { Agenda } from './task-timers.ts';
+import type { TaskTimers } from './task-timers.ts';
 import type { Consumer } from './consumer.ts';
-import { Decided, type Decisions } from './uncommitted.ts';
-import type { Endings } from './transitions.ts';
+import { PendingTransition, type Uncommitted } from './uncommitted.ts';
+import type { Transitions } from './transitions.ts';
 import type { Journal } from './journal.ts';
 
 /** Maximum number of copies in one operation. */
@@ -77,9 +77,9 @@ export interface BroadcastsOptions {
   readonly state: ShardState;
   readonly audience: Audience;
   readonly journal: Journal;
-  readonly endings: Endings;
-  readonly decisions: Decisions;
-  readonly agenda: Agenda;
+  readonly endings: Transitions;
+  readonly decisions: Uncommitted;
+  readonly agenda: TaskTimers;
   /** See `OwnerOptions.graceMs`. */
   readonly graceMs: number;
   /** See `OwnerOptions.strangersUntil`. */
@@ -120,7 +120,7 @@ export class Broadcasts {
   /** Whether the slot still holds a broadcast that is to be fanned out. */
   private waits(slot: number): boolean {
     const { state, kind } = this.options.state.tasks;
-    const isDecided = this.options.decisions.decided[slot] !== Decided.nothing;
+    const isDecided = this.options.decisions.decided[slot] !== PendingTransition.nothing;
     return state[slot] === State.queued && kind[slot] === Kind.broadcast && !isDecided;
   }
 

@@ -5,7 +5,7 @@ import type { Clock } from '../../std/clock.ts';
 import type { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { checkpointBytes as sizeOfCheckpoint, writeCheckpoint } from './checkpoint.ts';
-import { Decided } from './uncommitted.ts';
+import { PendingTransition } from './uncommitted.ts';
 import type { Owner } from './owner.ts';
 
 /** How long things are kept that nobody asks for, in milliseconds, and how many in each mailbox. */
@@ -18,10 +18,10 @@ export interface Retention {
 }
 
 /** The settings that limit how many are kept in a mailbox. */
-type Crowd = 'deadPerMailbox' | 'resultsPerMailbox';
+type CountLimit = 'deadPerMailbox' | 'resultsPerMailbox';
 
 /** When each part of the upkeep is worth its cost, and how much one turn does. */
-export interface Thrift {
+export interface CompactionPolicy {
   /** Number of slots that one turn looks at. This takes less than a millisecond. */
   readonly sweep: number;
   /**
@@ -52,7 +52,7 @@ const ROUNDS = 4;
 /** A log gets no time between its truncations if this part of its store is taken: 1/4. */
 const REST_SHARE = 4;
 
-const USUAL: Thrift = {
+const USUAL: CompactionPolicy = {
   sweep: 20_000,
   checkpointBytes: 1024 * 1024,
   checkpointShare: 8,
@@ -68,12 +68,12 @@ const USUAL: Thrift = {
  * The log is cut below the oldest record that still holds something. Before that, a checkpoint repeats what the cut
  * would forget, and old survivors are copied forward, so that they don't prevent it.
  */
-export class Upkeep {
+export class Compactor {
   private readonly owner: Owner;
   private readonly log: Log;
   private readonly clock: Clock;
   private readonly retention: Retention;
-  private readonly thrift: Thrift;
+  private readonly thrift: CompactionPolicy;
   private readonly buffers: ByteWriter[];
   private cursor = 0;
   private checkpointedAt = 0;
@@ -99,7 +99,7 @@ export class Upkeep {
     log: Log,
     clock: Clock,
     retention: Retention,
-    thrift: Partial<Thrift> = {},
+    thrift: Partial<CompactionPolicy> = {},
     buffers: ByteWriter[] = [],
   ) {
     this.owner = owner;
@@ -117,12 +117,12 @@ export class Upkeep {
     this.owner.mover.reconsider();
     this.owner.dispatcher.lookAtLanes();
     this.owner.recorder.rest();
-    this.shorten(false);
+    this.compact(false);
   }
 
   /** Call this while the log is filling up. It drops at once what it can do without, whether that pays or not. */
   makeRoom(): void {
-    if (this.owner.serving) this.shorten(true);
+    if (this.owner.serving) this.compact(true);
   }
 
   /** Number of bytes that the log will lose without any delivery of a task: results, and what has ended. */
@@ -161,9 +161,9 @@ export class Upkeep {
     const { tasks } = state;
     const now = this.clock.now();
     const end = Math.min(tasks.end, this.cursor + this.thrift.sweep);
-    const crowded = new Map<number, Crowd>();
+    const crowded = new Map<number, CountLimit>();
     for (let slot = this.cursor; slot < end; slot++) {
-      if (tasks.state[slot] === State.free || decisions.decided[slot] !== Decided.nothing) continue;
+      if (tasks.state[slot] === State.free || decisions.decided[slot] !== PendingTransition.nothing) continue;
       const mailbox = tasks.mailbox[slot]!;
       if (tasks.state[slot] === State.dead) {
         const [age, crowd] = state.isKept(slot)
@@ -188,7 +188,7 @@ export class Upkeep {
   }
 
   /** Deletes the oldest in each of these mailboxes until there are only as many as the setting allows. */
-  private thin(crowded: ReadonlyMap<number, Crowd>, now: number): void {
+  private thin(crowded: ReadonlyMap<number, CountLimit>, now: number): void {
     const { state, decisions, endings } = this.owner;
     const { tasks, deaths } = state;
     const waiting = new Map<number, number[]>();
@@ -197,7 +197,7 @@ export class Upkeep {
       if (
         !crowded.has(mailbox) ||
         tasks.state[slot] === State.leased ||
-        decisions.decided[slot] !== Decided.nothing
+        decisions.decided[slot] !== PendingTransition.nothing
       )
         continue;
       const slots = waiting.get(mailbox);
@@ -220,11 +220,11 @@ export class Upkeep {
    * the next ones. So a round only needs room for a part of what is alive, and the rounds end when the rest is not
    * worth it.
    */
-  private shorten(urgent: boolean): void {
+  private compact(urgent: boolean): void {
     if (this.busy || !this.owner.serving) return;
     const { state, shard } = this.owner;
     const { checkpointBytes, checkpointShare, wasteBytes } = this.thrift;
-    const cut = state.cut();
+    const cut = state.truncationPoint();
     if (cut > this.log.extent(shard).first && cut > this.cutAt) {
       this.cutAt = cut;
       this.log.truncate(shard, cut);
@@ -317,7 +317,7 @@ export class Upkeep {
   private done(urgent: boolean): void {
     this.busy = false;
     // The record is applied right after this.
-    if (urgent) this.clock.soon(() => this.shorten(true));
+    if (urgent) this.clock.soon(() => this.compact(true));
   }
 
   /** The record below which the oldest survivors have this many bytes together. */

@@ -1,7 +1,7 @@
 import type { TaskTable } from '../../core/shard/task-table.ts';
 import { NONE } from '../../core/shard/task-table.ts';
 import type { Consumer } from './consumer.ts';
-import type { Decisions } from './uncommitted.ts';
+import type { Uncommitted } from './uncommitted.ts';
 
 /** The attachments of one session in a shard. */
 interface Attached {
@@ -18,10 +18,10 @@ interface Loose {
   agent: string;
 }
 
-/** Options of {@link Windows}. */
+/** Options of {@link CreditWindows}. */
 export interface WindowsOptions {
   readonly tasks: TaskTable;
-  readonly decisions: Decisions;
+  readonly decisions: Uncommitted;
   /** Slots of the tasks that the session holds. */
   readonly heldBy: (session: string) => readonly number[];
   /** The attachment in whose window the lease counts. */
@@ -35,11 +35,11 @@ export interface WindowsOptions {
  * window with the loose leases of its session and mailbox before it gets anything new. A session may have thousands of
  * busy workers that all come or go at once, so none of this looks at all of them, or at all leases, for each.
  */
-export class Windows {
+export class CreditWindows {
   private readonly options: WindowsOptions;
   private readonly sessions = new Map<string, Attached>();
   /** By {@link keyOf} their session and mailbox, and by slot. */
-  private readonly loose = new Map<string, Loose>();
+  private readonly unassigned = new Map<string, Loose>();
   private readonly looseBySlot = new Map<number, Loose>();
 
   constructor(options: WindowsOptions) {
@@ -93,19 +93,19 @@ export class Windows {
   /** Notes a lease of the session that came through none of its attachments. */
   loosen(slot: number, session: string): void {
     const key = keyOf(session, this.options.tasks.mailbox[slot]!);
-    let loose = this.loose.get(key);
-    if (!loose) this.loose.set(key, (loose = { key, slots: new Set(), agent: '' }));
-    loose.slots.add(slot);
-    this.looseBySlot.set(slot, loose);
+    let unassigned = this.unassigned.get(key);
+    if (!unassigned) this.unassigned.set(key, (unassigned = { key, slots: new Set(), agent: '' }));
+    unassigned.slots.add(slot);
+    this.looseBySlot.set(slot, unassigned);
   }
 
   /** The lease is not loose any more, if it was. */
   forget(slot: number): void {
-    const loose = this.looseBySlot.size > 0 ? this.looseBySlot.get(slot) : undefined;
-    if (!loose) return;
+    const unassigned = this.looseBySlot.size > 0 ? this.looseBySlot.get(slot) : undefined;
+    if (!unassigned) return;
     this.looseBySlot.delete(slot);
-    loose.slots.delete(slot);
-    if (loose.slots.size === 0) this.loose.delete(loose.key);
+    unassigned.slots.delete(slot);
+    if (unassigned.slots.size === 0) this.unassigned.delete(unassigned.key);
   }
 
   /** The agent that presumably works on a loose lease, or ''. */
@@ -115,17 +115,17 @@ export class Windows {
 
   /** Counts loose leases in the window of an attachment, as far as there is room. Returns false if they have filled it. */
   fill(consumer: Consumer): boolean {
-    if (this.loose.size === 0 || consumer.listener) return true;
+    if (this.unassigned.size === 0 || consumer.listener) return true;
     this.fillFromMailbox(consumer);
     if (consumer.twin) this.fillFromMailbox(consumer.twin);
     return consumer.free > 0;
   }
 
   private fillFromMailbox(worker: Consumer): void {
-    const loose = this.loose.get(keyOf(worker.session, worker.mailbox));
-    if (!loose || !this.sessions.get(worker.session)?.consumers.has(worker)) return;
-    loose.agent = worker.spec.agent;
-    for (const slot of loose.slots) {
+    const unassigned = this.unassigned.get(keyOf(worker.session, worker.mailbox));
+    if (!unassigned || !this.sessions.get(worker.session)?.consumers.has(worker)) return;
+    unassigned.agent = worker.spec.agent;
+    for (const slot of unassigned.slots) {
       if (worker.free === 0) return;
       this.forget(slot);
       this.count(slot, worker);

@@ -11,19 +11,19 @@ import { Delivery, NO_BYTES } from '../../wire/native/delivery.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import { entryBodyStart } from '../../wire/records/entry.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { CatchUp } from './read-barrier.ts';
+import type { ReadBarrier } from './read-barrier.ts';
 import type { Consumer } from './consumer.ts';
-import type { Endings } from './transitions.ts';
-import { factsOf } from './task-fields.ts';
-import type { Holders } from './lease-table.ts';
+import type { Transitions } from './transitions.ts';
+import { fieldsOf } from './task-fields.ts';
+import type { LeaseTable } from './lease-table.ts';
 import type { Journal } from './journal.ts';
-import type { Lanes } from './reply-queues.ts';
-import type { Recorder } from './watch-buffer.ts';
-import type { Standing } from './ownership-check.ts';
+import type { ReplyQueues } from './reply-queues.ts';
+import type { WatchBuffer } from './watch-buffer.ts';
+import type { OwnershipCheck } from './ownership-check.ts';
 import type { Throttling } from './throttling.ts';
 import type { TaskTraces } from '../ingress/tracing.ts';
-import type { Trials } from './poison-detector.ts';
-import type { Turns } from './namespace-scheduler.ts';
+import type { PoisonDetector } from './poison-detector.ts';
+import type { NamespaceScheduler } from './namespace-scheduler.ts';
 
 /** Maximum number of tasks without a taker that one turn looks at, before others have theirs. */
 const LOOKED_AT = 4000;
@@ -46,10 +46,10 @@ export interface DispatcherOptions {
   readonly state: ShardState;
   readonly ready: ReadyQueues;
   readonly subscriptions: Subscriptions<Consumer>;
-  readonly lanes: Lanes;
-  readonly holders: Holders;
-  readonly endings: Endings;
-  readonly recorder: Recorder;
+  readonly lanes: ReplyQueues;
+  readonly holders: LeaseTable;
+  readonly endings: Transitions;
+  readonly recorder: WatchBuffer;
   readonly metrics: Metrics;
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
@@ -58,11 +58,11 @@ export interface DispatcherOptions {
   /** Whether tasks must wait because settling them could fill the log. Results need not. */
   readonly starved: () => boolean;
   readonly throttling: Throttling;
-  readonly trials: Trials;
-  readonly turns: Turns;
-  readonly standing: Standing;
+  readonly trials: PoisonDetector;
+  readonly turns: NamespaceScheduler;
+  readonly standing: OwnershipCheck;
   readonly journal: Journal;
-  readonly catchUp: CatchUp;
+  readonly catchUp: ReadBarrier;
   readonly clock: Clock;
 }
 
@@ -114,7 +114,7 @@ export class Dispatcher {
 
   /** Marks the mailbox, and has its tasks of these types, or of all, looked at again if they were set aside. */
   wake(mailbox: number, types?: ReadonlySet<string>): void {
-    this.options.ready.wake(mailbox, types);
+    this.options.ready.unpark(mailbox, types);
     this.dirty.add(mailbox);
   }
 
@@ -201,7 +201,7 @@ export class Dispatcher {
   run(now: number): void {
     if (!this.delivers(now) || this.dirty.empty) return;
     const { standing, clock } = this.options;
-    if (standing.sure) this.dispatchAll(now);
+    if (standing.confirmed) this.dispatchAll(now);
     // Its owner may have been replaced without knowing, so the log must confirm first that it was not.
     else standing.prove(() => this.run(clock.now()));
   }
@@ -267,8 +267,8 @@ export class Dispatcher {
       }
       if (state.tasks.kind[slot] === Kind.task && this.isStarved()) break;
       if (gate !== undefined && !gate.passes()) break;
-      if (ready.isAsleep(slot)) {
-        ready.setAside(slot);
+      if (ready.isParked(slot)) {
+        ready.park(slot);
         left--;
         continue;
       }
@@ -287,7 +287,7 @@ export class Dispatcher {
         }
         if (isSuspect) this.lookAgain(mailbox);
         if (!subscriptions.idle(receivers)) break;
-        ready.setAside(slot);
+        ready.park(slot);
       } else if (this.mayGetWorkers(listeners)) {
         this.lookAgain(mailbox);
         break;
@@ -295,9 +295,9 @@ export class Dispatcher {
         gate?.began();
         continue;
       } else if (!filtered) break;
-      else if (!listeners.some((listener) => takes(listener, type))) ready.setAside(slot);
+      else if (!listeners.some((listener) => takes(listener, type))) ready.park(slot);
       else if (this.wanting(listeners, slot, type).length === 0) ready.setUnwanted(slot);
-      else if (listeners.some(this.isReady)) ready.setAside(slot);
+      else if (listeners.some(this.isReady)) ready.park(slot);
       else break;
       left -= 1 + ASKING * (subscriptions.workers(receivers).length + listeners.length);
     }
@@ -422,7 +422,7 @@ export class Dispatcher {
     return listeners.filter((listener) => {
       if (!takes(listener, type)) return false;
       const { taskIds } = listener.spec;
-      return taskIds.size === 0 || taskIds.has((id ??= factsOf(this.options.state, slot).id));
+      return taskIds.size === 0 || taskIds.has((id ??= fieldsOf(this.options.state, slot).id));
     });
   }
 }

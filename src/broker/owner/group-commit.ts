@@ -7,7 +7,7 @@ const MANY = 50;
  * The pace at which the busy owners of a broker write their decisions. They share it, so that their records leave
  * together: in one commit to the disk, or one write to NATS, and with one frame of answers for each worker.
  */
-export class Tick {
+export class GroupCommitWindow {
   private readonly clock: Clock;
   private readonly ms: number;
   private readonly many: number;

@@ -3,8 +3,8 @@ import type { Timer } from '../../std/clock.ts';
 import type { FencedAppendsOptions } from './fenced-appends.ts';
 import { FencedAppends } from './fenced-appends.ts';
 import type { DecidedLease } from './pending-leases.ts';
-import { LeaseQueue } from './pending-leases.ts';
-import type { Tick } from './group-commit.ts';
+import { PendingLeases } from './pending-leases.ts';
+import type { GroupCommitWindow } from './group-commit.ts';
 import { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
 
 /** When a record has reached about this size, another one is begun, in bytes. */
@@ -29,7 +29,7 @@ export type Waiter = () => void;
 /** Options of {@link Journal}. */
 export interface JournalOptions extends FencedAppendsOptions {
   /** Under load, decisions gather until its end. */
-  readonly tick: Tick;
+  readonly tick: GroupCommitWindow;
   /** Returns the tag of the task if the lease still holds. */
   readonly leaseTag: (lease: DecidedLease) => number | undefined;
   /** Returns the sequence number of the last owner record that was applied. */
@@ -51,7 +51,7 @@ export class Journal {
   /** Full records that wait for the one in flight. */
   private readonly sealed: Batch[] = [];
   private readonly spare: OwnerRecordWriter[] = [];
-  private readonly leases = new LeaseQueue();
+  private readonly leases = new PendingLeases();
   private leasesInFlight: { slot: number; session: string }[] = [];
   private prologues: { write: (record: OwnerRecordWriter) => void; done: Waiter }[] = [];
   private fannedOut = 0;

@@ -5,15 +5,15 @@ import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
 import { HubError } from '../../std/errors.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import { SUSPECT_SLOT } from '../../wire/native/lease.ts';
-import type { Agenda } from './task-timers.ts';
+import type { TaskTimers } from './task-timers.ts';
 import type { Consumer, Sink } from './consumer.ts';
-import { factsOf } from './task-fields.ts';
-import type { Decisions } from './uncommitted.ts';
-import { Decided } from './uncommitted.ts';
+import { fieldsOf } from './task-fields.ts';
+import type { Uncommitted } from './uncommitted.ts';
+import { PendingTransition } from './uncommitted.ts';
 import type { Journal } from './journal.ts';
 import type { DecidedLease } from './pending-leases.ts';
-import type { Trials } from './poison-detector.ts';
-import { Windows } from './credit-windows.ts';
+import type { PoisonDetector } from './poison-detector.ts';
+import { CreditWindows } from './credit-windows.ts';
 
 /** A lease with the sink of its holder, and the number of the attachment that it came through; 0: none. */
 export interface HeldLease extends LeaseName {
@@ -26,17 +26,17 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 /** Numbers of deliveries, by the orders of their tasks. */
 export type Deliveries = ReadonlyMap<number, number>;
 
-/** Options of {@link Holders}. */
+/** Options of {@link LeaseTable}. */
 export interface HoldersOptions {
   readonly shard: number;
   readonly state: ShardState;
   /** Contains the tasks that nobody holds. */
   readonly ready: ReadyQueues;
-  readonly agenda: Agenda;
+  readonly agenda: TaskTimers;
   readonly subscriptions: Subscriptions<Consumer>;
-  readonly decisions: Decisions;
+  readonly decisions: Uncommitted;
   readonly journal: Journal;
-  readonly trials: Trials;
+  readonly trials: PoisonDetector;
   /** How long a session may hold a task that sets no limit itself, in milliseconds; 0: for ever. */
   readonly maxRunMs: number;
   /** Called when a session keeps a task that it has, and that was in its mailbox according to the log. */
@@ -50,14 +50,14 @@ export interface HoldersOptions {
 }
 
 /** Knows who holds which task of a shard, from the log and from decisions that are not in it yet. */
-export class Holders {
+export class LeaseTable {
   /** The epoch of new leases. */
   epoch = 0;
-  readonly windows: Windows;
+  readonly windows: CreditWindows;
   private readonly options: HoldersOptions;
   private readonly state: ShardState;
   private readonly subscriptions: Subscriptions<Consumer>;
-  private readonly decisions: Decisions;
+  private readonly decisions: Uncommitted;
   private readonly lease: Mutable<LeaseName>;
   /** Sinks of holders, by slot, if the attachment that the task came through was removed, or was at a former owner. */
   private readonly detached = new Map<number, Sink>();
@@ -75,7 +75,7 @@ export class Holders {
     this.state = options.state;
     this.subscriptions = options.subscriptions;
     this.decisions = options.decisions;
-    this.windows = new Windows({
+    this.windows = new CreditWindows({
       tasks: options.state.tasks,
       decisions: options.decisions,
       heldBy: (session) => this.heldBy(session),
@@ -87,7 +87,7 @@ export class Holders {
   /** Gives the task to the worker. Returns the lease, in an object that is used again. */
   take(slot: number, worker: Consumer, now: number): LeaseName {
     const { decisions } = this;
-    decisions.decided[slot] = Decided.leasing;
+    decisions.decided[slot] = PendingTransition.leasing;
     decisions.deliveredAt[slot] = now;
     this.windows.count(slot, worker);
     const lease = this.leaseOf(slot);
@@ -112,7 +112,7 @@ export class Holders {
   /** The tag of the task, if the lease still holds. */
   tagOf({ slot, order, delivery }: DecidedLease): number | undefined {
     const { tasks } = this.state;
-    const holds = this.decisions.decided[slot] === Decided.leasing && tasks.order[slot] === order;
+    const holds = this.decisions.decided[slot] === PendingTransition.leasing && tasks.order[slot] === order;
     return holds && tasks.deliveries[slot]! + 1 === delivery ? tasks.tag[slot]! : undefined;
   }
 
@@ -152,13 +152,13 @@ export class Holders {
   private believe(slot: number, sink: Sink, lease: LeaseName, now: number): boolean {
     const { tasks } = this.state;
     const decided = this.decisions.decided[slot]!;
-    if (decided >= Decided.returning) return false;
-    const isLeaving = decided === Decided.lost;
+    if (decided >= PendingTransition.returning) return false;
+    const isLeaving = decided === PendingTransition.lost;
     if (!isLeaving && this.isHolder(slot, sink.session, lease)) {
       this.keep(slot, sink, lease);
       return true;
     }
-    const isBack = decided === Decided.nothing && tasks.state[slot] === State.queued;
+    const isBack = decided === PendingTransition.nothing && tasks.state[slot] === State.queued;
     const isLost = isLeaving
       ? tasks.state[slot] === State.leased && !this.stayed.has(slot)
       : isBack && (tasks.flags[slot]! & Flag.lost) !== 0;
@@ -173,7 +173,7 @@ export class Holders {
 
   /** Gives a task that is in its mailbox back to the session that still works on it. */
   private retake(slot: number, sink: Sink, lease: LeaseName, now: number): void {
-    this.decisions.decided[slot] = Decided.leasing;
+    this.decisions.decided[slot] = PendingTransition.leasing;
     this.decisions.deliveredAt[slot] = now;
     this.keep(slot, sink, lease);
     this.windows.loosen(slot, sink.session);
@@ -215,7 +215,7 @@ export class Holders {
     const { flags, kind } = this.state.tasks;
     const isLimited = (flags[slot]! & Flag.runLimit) !== 0;
     if (!isLimited && (this.options.maxRunMs === 0 || kind[slot] !== Kind.task)) return;
-    const mostMs = runMs || (isLimited ? factsOf(this.state, slot).maxRunMs : this.options.maxRunMs);
+    const mostMs = runMs || (isLimited ? fieldsOf(this.state, slot).maxRunMs : this.options.maxRunMs);
     this.options.agenda.after(slot, mostMs);
   }
 
@@ -306,14 +306,16 @@ export class Holders {
 
   /** Whether the end of the task has been decided. */
   isOver(slot: number): boolean {
-    return this.decisions.decided[slot]! >= Decided.ending || this.state.tasks.state[slot] === State.dead;
+    return (
+      this.decisions.decided[slot]! >= PendingTransition.ending || this.state.tasks.state[slot] === State.dead
+    );
   }
 
   /** Whether somebody holds the task, and nothing else has been decided. */
   isHeld(slot: number): boolean {
     const decided = this.decisions.decided[slot];
-    if (decided === Decided.leasing) return true;
-    return decided === Decided.nothing && this.state.tasks.state[slot] === State.leased;
+    if (decided === PendingTransition.leasing) return true;
+    return decided === PendingTransition.nothing && this.state.tasks.state[slot] === State.leased;
   }
 
   /** Slots of the tasks that the session holds, including leases that are not in the log yet. */
@@ -381,13 +383,17 @@ export class Holders {
   /** The highest number that any delivery of the task has had. */
   issued(slot: number): number {
     const { tasks } = this.state;
-    const coming = this.decisions.decided[slot] !== Decided.nothing && tasks.state[slot] === State.queued;
+    const coming =
+      this.decisions.decided[slot] !== PendingTransition.nothing && tasks.state[slot] === State.queued;
     return tasks.deliveries[slot]! + (coming && !this.resumed.has(slot) ? 1 : 0);
   }
 
   /** Whether the task was delivered, and the lease is not in the state yet. */
   private isComing(slot: number): boolean {
-    return this.decisions.decided[slot] === Decided.leasing && this.state.tasks.state[slot] === State.queued;
+    return (
+      this.decisions.decided[slot] === PendingTransition.leasing &&
+      this.state.tasks.state[slot] === State.queued
+    );
   }
 
   private forget(slot: number): void {

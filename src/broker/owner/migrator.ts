@@ -1,8 +1,8 @@
-import type { Atlas } from '../../core/placement/shard-map.ts';
+import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { broadcastBeside } from '../../core/namespace.ts';
 import { laneOf } from '../../core/placement/rules.ts';
-import { capabilityMailbox, livingMailbox } from '../../core/mailbox-name.ts';
+import { capabilityMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
@@ -11,9 +11,9 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import { entryHash } from '../../wire/records/entry.ts';
 import { rehashed, taskHash } from '../../wire/native/task-scan.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
-import type { Endings } from './transitions.ts';
-import { factsOf } from './task-fields.ts';
-import { Decided, type Decisions } from './uncommitted.ts';
+import type { Transitions } from './transitions.ts';
+import { fieldsOf } from './task-fields.ts';
+import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 
 /** Time between two steps, in milliseconds. */
 const STEP_MS = 5;
@@ -26,22 +26,22 @@ const ON_THE_WAY = 4000;
 
 const CAPABILITY = capabilityMailbox('');
 
-/** Options of {@link Mover}. */
+/** Options of {@link Migrator}. */
 export interface MoverOptions {
   readonly shard: number;
   readonly idKey: IdKey;
   readonly state: ShardState;
-  readonly atlas: Atlas;
+  readonly atlas: ShardMap;
   readonly clock: Clock;
-  readonly decisions: Decisions;
-  readonly endings: Endings;
+  readonly decisions: Uncommitted;
+  readonly endings: Transitions;
 }
 
 /**
  * Moves tasks, results and dead letters to the shards where their mailboxes live according to the placement rules, in
  * the order in which they were accepted. What somebody holds stays until it comes back.
  */
-export class Mover {
+export class Migrator {
   private readonly options: MoverOptions;
   /** Orders of tasks that may have to move, and how many of them have been looked at. */
   private waiting: number[] = [];
@@ -126,7 +126,7 @@ export class Mover {
   /** Whether nobody holds the task, and nothing is decided about it. */
   private isFree(slot: number): boolean {
     const { state, decisions } = this.options;
-    return state.tasks.state[slot] !== State.leased && decisions.decided[slot] === Decided.nothing;
+    return state.tasks.state[slot] !== State.leased && decisions.decided[slot] === PendingTransition.nothing;
   }
 
   /** Where the task should be, if not here. */
@@ -135,18 +135,18 @@ export class Mover {
     const { tasks, mailboxes } = state;
     if (tasks.kind[slot] === Kind.broadcast) return undefined;
     const name = mailboxes.name(tasks.mailbox[slot]!);
-    let mailbox = livingMailbox(name);
+    let mailbox = sourceMailbox(name);
     const prefix = name.slice(0, -mailbox.length);
     if (mailbox.startsWith(CAPABILITY)) {
       const part = laneOf(mailbox);
-      if (part || atlas.lanes(mailbox).length > 1) {
-        const { id, to } = factsOf(state, slot);
+      if (part || atlas.partitions(mailbox).length > 1) {
+        const { id, to } = fieldsOf(state, slot);
         // This is a part of a split mailbox, unless the publisher has used that name.
         if (part && to === part.base) mailbox = part.base;
         const hash = new Uint32Array(4);
         // A run stays with its schedule, which has to see when it ends.
         taskHash(idKey, mailbox, scheduleOf(id), hash);
-        mailbox = atlas.laneOf(mailbox, hash[1]!);
+        mailbox = atlas.partitionOf(mailbox, hash[1]!);
       }
     }
     mailbox = prefix + mailbox;
@@ -162,10 +162,10 @@ export class Mover {
     const entry = bytes.subarray(offset, offset + tasks.length[slot]!);
     const hash = entryHash(bytes, offset);
     // The id hash of a dead letter or a kept result is that of the task.
-    const name = livingMailbox(mailboxes.name(tasks.mailbox[slot]!));
+    const name = sourceMailbox(mailboxes.name(tasks.mailbox[slot]!));
     const from = tasks.flags[slot]! & Flag.once ? broadcastBeside(name) : name;
     if (tasks.kind[slot] !== Kind.result || tasks.state[slot] === State.dead)
-      hash[0] = rehashed(hash[0]!, from, livingMailbox(mailbox));
+      hash[0] = rehashed(hash[0]!, from, sourceMailbox(mailbox));
     const task = {
       kind: tasks.kind[slot]!,
       flags: tasks.flags[slot]!,

@@ -1,10 +1,10 @@
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
-import type { Party } from '../../std/fair-queue.ts';
-import { FairShare } from '../../std/fair-queue.ts';
+import type { Flow } from '../../std/fair-queue.ts';
+import { FairQueue } from '../../std/fair-queue.ts';
 
 /**
- * Number of namespaces whose {@link Party} is remembered. If there are more, all are forgotten, which costs them
+ * Number of namespaces whose {@link Flow} is remembered. If there are more, all are forgotten, which costs them
  * nothing.
  */
 const REMEMBERED = 10_000;
@@ -13,15 +13,15 @@ const REMEMBERED = 10_000;
  * Divides the deliveries of a broker's owners among namespaces by their weights, however many tasks and workers each
  * has. As long as there is only the default namespace, there are no turns.
  */
-export class Turns {
-  private readonly fair: FairShare;
+export class NamespaceScheduler {
+  private readonly fair: FairQueue;
   private readonly weightOf: (namespace: string) => number;
-  private readonly parties = new Map<string, Party>();
+  private readonly parties = new Map<string, Flow>();
   private divided = false;
 
   constructor(clock: Clock, weightOf: (namespace: string) => number) {
     this.weightOf = weightOf;
-    this.fair = new FairShare({ clock, divided: () => this.divided, congested: () => false });
+    this.fair = new FairQueue({ clock, divided: () => this.divided, congested: () => false });
   }
 
   /** Call this when somebody attaches to the mailbox. */

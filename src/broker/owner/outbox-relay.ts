@@ -1,5 +1,5 @@
 import { DirtySet } from '../../std/collections/dirty-set.ts';
-import type { Parcel } from '../../core/shard/outbox.ts';
+import type { OutboxMessage } from '../../core/shard/outbox.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
@@ -16,11 +16,11 @@ const PARCEL_BYTES = 200 * 1024;
 export type Forward = (
   destination: number,
   source: number,
-  parcels: readonly Parcel[],
+  parcels: readonly OutboxMessage[],
   done: (error: HubError | undefined) => void,
 ) => void;
 
-/** Options of {@link Forwarder}. */
+/** Options of {@link OutboxRelay}. */
 export interface ForwarderOptions {
   readonly shard: number;
   readonly state: ShardState;
@@ -34,7 +34,7 @@ export interface ForwarderOptions {
  * Empties the outbox of a shard. Parcels leave in order, with one append in flight per destination, and are marked as
  * forwarded when the append is durable. The receiver ignores what is sent twice.
  */
-export class Forwarder {
+export class OutboxRelay {
   private readonly options: ForwarderOptions;
   private readonly busy = new Set<number>();
   private readonly marked: number[] = [];
@@ -65,7 +65,7 @@ export class Forwarder {
   private pump(destination: number, attempt = 0): void {
     const { state, forward, shard, journal, clock, random } = this.options;
     if (this.closed || this.busy.has(destination)) return;
-    const parcels: Parcel[] = [];
+    const parcels: OutboxMessage[] = [];
     let bytes = 0;
     const pending = state.outbox.pending(destination);
     // Parcels up to the mark have arrived, but the log does not say so yet.
@@ -105,7 +105,7 @@ export class Forwarder {
 }
 
 /** How many of the parcels have a number up to `mark`; their numbers ascend. */
-function arrived(parcels: readonly Parcel[], mark: number): number {
+function arrived(parcels: readonly OutboxMessage[], mark: number): number {
   let low = 0;
   let high = parcels.length;
   while (low < high) {

@@ -1,4 +1,4 @@
-import type { Atlas } from '../../core/placement/shard-map.ts';
+import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { mix } from '../../std/hash/murmur3.ts';
 import { keptMailbox } from '../../core/mailbox-name.ts';
 import type { ShardState } from '../../core/shard/state.ts';
@@ -6,7 +6,7 @@ import { Outcome } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
 import { clipped } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { EchoScan } from '../../wire/native/task-scan.ts';
+import { ResultFieldsScan } from '../../wire/native/task-scan.ts';
 import {
   encodeEntry,
   entryBodyStart,
@@ -16,7 +16,7 @@ import {
   resultHead,
   writeOrigin,
 } from '../../wire/records/entry.ts';
-import type { Posting } from '../../wire/records/owner-record.ts';
+import type { OutboxMessageFields } from '../../wire/records/owner-record.ts';
 import type { ResultEnding, ResultPayload } from '../../wire/native/result.ts';
 import { answerBytes, writeResult } from '../../wire/native/result.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
@@ -30,11 +30,11 @@ const KEPT_BYTES = 3 * 1024 * 1024;
 /** A former version takes kept results for dead letters, which have a reason. */
 const KEPT = { reason: 'retention', error: '' } as const;
 
-/** Options of {@link Parcels}. */
+/** Options of {@link OutboxWriter}. */
 export interface ParcelsOptions {
   readonly shard: number;
   /** Knows where the mailboxes of requesters live. */
-  readonly atlas: Atlas;
+  readonly atlas: ShardMap;
   readonly state: ShardState;
   readonly journal: Journal;
   /** Caches decoded names. */
@@ -45,12 +45,12 @@ export interface ParcelsOptions {
  * Writes to the journal what leaves a shard for others: results for the mailboxes of their requesters, of which some
  * also stay, and tasks that move. Parcels are numbered for each destination, so that it accepts each of them once.
  */
-export class Parcels {
+export class OutboxWriter {
   private readonly options: ParcelsOptions;
   /** The last number for each destination, including decisions that are not applied yet. */
   private readonly issued: number[] = [];
   private readonly head = resultHead();
-  private readonly echo = new EchoScan();
+  private readonly echo = new ResultFieldsScan();
   private readonly address = new ByteWriter(512);
 
   constructor(options: ParcelsOptions) {
@@ -162,7 +162,7 @@ export class Parcels {
   }
 
   /** Sends an entry as it is. */
-  send(parcel: Omit<Posting, 'number'>, now: number): void {
+  send(parcel: Omit<OutboxMessageFields, 'number'>, now: number): void {
     this.options.journal.record.post({ ...parcel, number: this.next(parcel.destination, now) });
   }
 

@@ -1,4 +1,4 @@
-import type { Atlas } from '../../core/placement/shard-map.ts';
+import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import type { Balance } from '../../core/shard/subscription.ts';
@@ -17,33 +17,33 @@ import type { Logger } from '../../std/logger.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
-import { Agenda } from './task-timers.ts';
-import { Applier } from './replay.ts';
+import { TaskTimers } from './task-timers.ts';
+import { Replayer } from './replay.ts';
 import { Audience, Broadcasts } from './broadcasts.ts';
-import { CatchUp } from './read-barrier.ts';
+import { ReadBarrier } from './read-barrier.ts';
 import { Dispatcher } from './dispatcher.ts';
-import type { Applied } from './state-machine.ts';
+import type { StateListener } from './state-machine.ts';
 import type { DeliveryDefaults } from './transitions.ts';
-import { Endings } from './transitions.ts';
+import { Transitions } from './transitions.ts';
 import type { Forward } from './outbox-relay.ts';
-import { Forwarder } from './outbox-relay.ts';
+import { OutboxRelay } from './outbox-relay.ts';
 import type { Deliveries } from './lease-table.ts';
-import { Holders } from './lease-table.ts';
-import { Decided, Decisions } from './uncommitted.ts';
+import { LeaseTable } from './lease-table.ts';
+import { PendingTransition, Uncommitted } from './uncommitted.ts';
 import type { Waiter } from './journal.ts';
 import { Journal } from './journal.ts';
-import { Lanes } from './reply-queues.ts';
-import { Mover } from './migrator.ts';
-import { Parcels } from './outbox-writer.ts';
+import { ReplyQueues } from './reply-queues.ts';
+import { Migrator } from './migrator.ts';
+import { OutboxWriter } from './outbox-writer.ts';
 import type { ThrottlingOptions } from './throttling.ts';
 import { Throttling } from './throttling.ts';
-import type { Tick } from './group-commit.ts';
+import type { GroupCommitWindow } from './group-commit.ts';
 import type { TaskTraces } from '../ingress/tracing.ts';
-import { Recorder } from './watch-buffer.ts';
-import type { Suspect, Trials } from './poison-detector.ts';
-import type { Turns } from './namespace-scheduler.ts';
+import { WatchBuffer } from './watch-buffer.ts';
+import type { Suspect, PoisonDetector } from './poison-detector.ts';
+import type { NamespaceScheduler } from './namespace-scheduler.ts';
 import { Schedules } from './schedules.ts';
-import { Standing } from './ownership-check.ts';
+import { OwnershipCheck } from './ownership-check.ts';
 import type { ConsumerSpec, Sink } from './consumer.ts';
 import { Consumer } from './consumer.ts';
 
@@ -54,7 +54,7 @@ const SCHEDULES = 10;
 export interface OwnerOptions {
   readonly shard: number;
   readonly log: Log;
-  readonly atlas: Atlas;
+  readonly atlas: ShardMap;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -70,9 +70,9 @@ export interface OwnerOptions {
   readonly throttles: () => Throttles;
   readonly abortGraceMs?: ThrottlingOptions['abortGraceMs'];
   /** These three are shared by all owners of a broker. */
-  readonly tick: Tick;
-  readonly trials: Trials;
-  readonly turns: Turns;
+  readonly tick: GroupCommitWindow;
+  readonly trials: PoisonDetector;
+  readonly turns: NamespaceScheduler;
   /** How long sessions have to come back after a restart, in milliseconds. */
   readonly graceMs: number;
   /**
@@ -97,28 +97,28 @@ export interface OwnerOptions {
  * It drives parts that are mostly pure. The `Applier` applies records from the log to the `ShardState`, and reports
  * what follows. The `Dispatcher` matches `ReadyQueues` with `Subscriptions`, and delivers at once. `Holders` knows who
  * holds what. `Endings` writes decisions to the `Journal`, and they take effect when they come back as records. In
- * between, a task is withheld, see {@link Decisions}.
+ * between, a task is withheld, see {@link Uncommitted}.
  */
-export class Owner implements Applied {
+export class Owner implements StateListener {
   readonly shard: number;
   readonly state: ShardState;
   readonly ready: ReadyQueues;
   readonly subscriptions: Subscriptions<Consumer>;
   readonly audience: Audience;
-  readonly decisions = new Decisions();
+  readonly decisions = new Uncommitted();
   readonly journal: Journal;
-  readonly endings: Endings;
-  readonly holders: Holders;
+  readonly endings: Transitions;
+  readonly holders: LeaseTable;
   /** Moves tasks that live elsewhere according to the placement rules. */
-  readonly mover: Mover;
-  readonly catchUp: CatchUp;
+  readonly mover: Migrator;
+  readonly catchUp: ReadBarrier;
   readonly dispatcher: Dispatcher;
   /** Delays tasks whose mailbox has a throttle. */
   readonly throttling: Throttling;
   /** Says who may get a suspect. */
-  readonly trials: Trials;
+  readonly trials: PoisonDetector;
   /** Has what happens, for those who watch. */
-  readonly recorder: Recorder;
+  readonly recorder: WatchBuffer;
 
   /** The log's key for id hashes. */
   readonly idKey: IdKey;
@@ -131,12 +131,12 @@ export class Owner implements Applied {
   arrivals = 0;
 
   private readonly options: OwnerOptions;
-  private readonly applier: Applier;
-  private readonly agenda: Agenda;
-  private readonly lanes: Lanes;
+  private readonly applier: Replayer;
+  private readonly agenda: TaskTimers;
+  private readonly lanes: ReplyQueues;
   private readonly schedules: Schedules;
   private readonly broadcasts: Broadcasts;
-  private readonly forwarder: Forwarder;
+  private readonly forwarder: OutboxRelay;
   private reading: Reading | undefined;
   private phase: 'following' | 'serving' | 'leaving' | 'stopped' = 'following';
   private epoch: Epoch = { revision: 0, counter: 0 };
@@ -150,8 +150,8 @@ export class Owner implements Applied {
     this.trials = options.trials;
     const state = (this.state = new ShardState(log.shards, options.knownIds));
     this.idKey = idKey(log.generation);
-    this.applier = new Applier(state, options.known, this.idKey);
-    this.catchUp = new CatchUp({ log, shard, applied: () => state.sequence });
+    this.applier = new Replayer(state, options.known, this.idKey);
+    this.catchUp = new ReadBarrier({ log, shard, applied: () => state.sequence });
     this.ready = new ReadyQueues(state);
     this.subscriptions = new Subscriptions(options.balance);
     this.audience = new Audience(state, this.subscriptions);
@@ -161,8 +161,8 @@ export class Owner implements Applied {
       applied: () => state.ownerSequence,
       fenced: (error) => this.stop(error),
     });
-    this.agenda = new Agenda(state, clock, (slots) => this.ring(slots));
-    this.lanes = new Lanes({ ...options, state, subscriptions: this.subscriptions });
+    this.agenda = new TaskTimers(state, clock, (slots) => this.ring(slots));
+    this.lanes = new ReplyQueues({ ...options, state, subscriptions: this.subscriptions });
     const { ready, subscriptions, decisions, journal, agenda, lanes, catchUp } = this;
     // Each part takes from these what its own options name.
     const parts = {
@@ -176,10 +176,10 @@ export class Owner implements Applied {
       agenda,
       lanes,
       catchUp,
-      standing: new Standing({ ...options, journal }),
+      standing: new OwnershipCheck({ ...options, journal }),
       look: (mailbox: number) => this.dispatcher.look(mailbox),
     };
-    const holders = (this.holders = new Holders({
+    const holders = (this.holders = new LeaseTable({
       ...parts,
       maxRunMs: options.delivery.maxRunMs,
       retaken: (slot) => {
@@ -193,15 +193,15 @@ export class Owner implements Applied {
         this.dispatcher.mark(state.tasks.mailbox[slot]!);
       },
     }));
-    const recorder = (this.recorder = new Recorder({ ...parts, holders }));
-    const parcels = new Parcels(parts);
-    const endings = (this.endings = new Endings({ ...parts, holders, recorder, parcels }));
+    const recorder = (this.recorder = new WatchBuffer({ ...parts, holders }));
+    const parcels = new OutboxWriter(parts);
+    const endings = (this.endings = new Transitions({ ...parts, holders, recorder, parcels }));
     this.schedules = new Schedules({ ...parts, holders, parcels });
     this.broadcasts = new Broadcasts({ ...parts, endings, audience: this.audience });
-    this.mover = new Mover({ ...parts, endings });
+    this.mover = new Migrator({ ...parts, endings });
     const throttling = (this.throttling = new Throttling({ ...parts, holders }));
     this.dispatcher = new Dispatcher({ ...parts, holders, endings, recorder, throttling });
-    this.forwarder = new Forwarder(parts);
+    this.forwarder = new OutboxRelay(parts);
   }
 
   // ── How it comes and goes ────────────────────────────────────────────────────────────────────
@@ -388,7 +388,7 @@ export class Owner implements Applied {
     const { tasks } = this.state;
     this.decisions.fit(tasks.capacity);
     // Its end may have been decided while its return was being written.
-    if (this.decisions.decided[slot]! >= Decided.ending) return;
+    if (this.decisions.decided[slot]! >= PendingTransition.ending) return;
     this.holders.clear(slot);
     if (isDue(this.state, slot, this.now)) this.makeReady(slot);
     else this.agenda.due(slot);
@@ -406,7 +406,8 @@ export class Owner implements Applied {
   }
 
   leased(slot: number): void {
-    if (this.decisions.decided[slot] === Decided.leasing) this.decisions.decided[slot] = Decided.nothing;
+    if (this.decisions.decided[slot] === PendingTransition.leasing)
+      this.decisions.decided[slot] = PendingTransition.nothing;
   }
 
   died(slot: number): void {
@@ -457,7 +458,7 @@ export class Owner implements Applied {
     if (this.holders.isHeld(slot)) {
       this.holders.abort(slot, 'the task ran longer than its max_run_ms');
       this.endings.retry(slot, 'it ran longer than its max_run_ms', 0, this.now);
-    } else if (this.decisions.decided[slot] !== Decided.nothing) return;
+    } else if (this.decisions.decided[slot] !== PendingTransition.nothing) return;
     else if (tasks.kind[slot] === Kind.broadcast) this.broadcasts.waited(slot, this.now);
     else if (tasks.kind[slot] === Kind.schedule) this.schedules.due(slot, this.now);
     else if (isOverdue(this.state, slot, this.now))
@@ -510,7 +511,7 @@ export class Owner implements Applied {
     this.now = this.options.clock.now();
     for (const slot of this.holders.heldBy(session)) {
       if (counts) this.endings.lose(slot, killer, this.now);
-      else this.endings.giveBack(slot, this.now);
+      else this.endings.requeue(slot, this.now);
     }
     for (const consumer of this.holders.windows.of(session)) this.detach(consumer);
     this.dispatcher.run(this.now);
@@ -526,7 +527,7 @@ export class Owner implements Applied {
     this.now = this.options.clock.now();
     const mailboxes = new Set<number>();
     const stale = this.holders.reconcile(sink, leases, expected, this.now, (slot) => {
-      this.endings.giveBack(slot, this.now);
+      this.endings.requeue(slot, this.now);
       mailboxes.add(this.state.tasks.mailbox[slot]!);
     });
     if (mailboxes.size > 0) this.dispatcher.holdUntilBack(mailboxes);

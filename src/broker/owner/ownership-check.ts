@@ -6,7 +6,7 @@ const SURE_MS = 1000;
 /** An owner stops delivering when an append has been unanswered for this long, in milliseconds. */
 const UNANSWERED_MS = 500;
 
-/** Options of {@link Standing}. */
+/** Options of {@link OwnershipCheck}. */
 export interface StandingOptions {
   readonly clock: Clock;
   readonly journal: Journal;
@@ -22,7 +22,7 @@ export interface StandingOptions {
  * record from it, or as long as the other brokers have heard this one without a break since then, because nobody takes
  * its shards meanwhile. This only avoids useless work. What keeps two owners apart is the log.
  */
-export class Standing {
+export class OwnershipCheck {
   private readonly options: StandingOptions;
   private proving = false;
 
@@ -36,7 +36,7 @@ export class Standing {
   }
 
   /** Whether it is sure now that it was not replaced. */
-  get sure(): boolean {
+  get confirmed(): boolean {
     const { clock, journal, heardSince } = this.options;
     const since = journal.confirmedAt;
     const age = clock.now() - since;

@@ -24,7 +24,7 @@ export interface DecidedLease {
  * Leases that are not in the log yet, oldest first. Most tasks end before their lease is written. Then it need not be,
  * because the end says everything.
  */
-export class LeaseQueue {
+export class PendingLeases {
   /** A ring, whose length is a power of two, so that a lease allocates nothing. */
   private sessions = new Array<string>(FIRST).fill('');
   private rows = new Float64Array(COLUMNS * FIRST);

@@ -1,4 +1,4 @@
-import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 
 /** A task that may kill its workers, by its order in its shard. */
 export interface Suspect {
@@ -7,7 +7,7 @@ export interface Suspect {
 }
 
 /** A session that has been given a suspect. */
-export interface Trial {
+export interface Probe {
   /** When the session got it, in Unix milliseconds. */
   readonly since: number;
   /** Whether the session still has it. */
@@ -20,7 +20,7 @@ export interface Trial {
 interface Lifetime {
   readonly ms: number;
   /** How many losses have not counted since. */
-  readonly excuses: number;
+  readonly uncountedLosses: number;
 }
 
 /** Number of sessions that are remembered. If there are more, some get the next suspect too early. */
@@ -39,10 +39,10 @@ const EXCUSES = 10;
  * Shared by all owners of a broker and by its relay, because a worker may take tasks from many mailboxes. What was
  * learnt is lost with the process; the log has only the suspects.
  */
-export class Trials {
+export class PoisonDetector {
   private readonly graceMs: number;
-  private readonly trials = new RecentKeys<Trial>(SESSIONS);
-  private readonly lifetimes = new RecentKeys<Lifetime>(TASKS);
+  private readonly trials = new BoundedCache<Probe>(SESSIONS);
+  private readonly lifetimes = new BoundedCache<Lifetime>(TASKS);
 
   /** `graceMs`: how long after the loss of its connection a session is given up. */
   constructor(graceMs: number) {
@@ -50,7 +50,7 @@ export class Trials {
   }
 
   /** The session has been given a suspect. */
-  begin(session: string, trial: Trial): void {
+  begin(session: string, trial: Probe): void {
     this.trials.set(session, trial);
   }
 
@@ -85,11 +85,14 @@ export class Trials {
     const key = keyOf(task);
     const known = this.lifetimes.get(key);
     if (known && Math.abs(ms - known.ms) <= Math.max(this.graceMs, known.ms / 2)) return true;
-    const isExcused = known !== undefined && known.excuses < EXCUSES;
+    const isExcused = known !== undefined && known.uncountedLosses < EXCUSES;
     // Workers get suspects in the same order, so the next one may live as long with this one whatever kills it. What
     // counts is the time that made it a suspect.
     const isKept = isExcused && isSuspect;
-    this.lifetimes.set(key, { ms: isKept ? known.ms : ms, excuses: isExcused ? known.excuses + 1 : 0 });
+    this.lifetimes.set(key, {
+      ms: isKept ? known.ms : ms,
+      uncountedLosses: isExcused ? known.uncountedLosses + 1 : 0,
+    });
     return known && !isExcused;
   }
 }

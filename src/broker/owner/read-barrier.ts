@@ -1,7 +1,7 @@
 import type { Log } from '../../log/log.ts';
 import type { HubError } from '../../std/errors.ts';
 
-/** Options of {@link CatchUp}. */
+/** Options of {@link ReadBarrier}. */
 export interface CatchUpOptions {
   readonly log: Log;
   readonly shard: number;
@@ -12,7 +12,7 @@ export interface CatchUpOptions {
 type Act = (error: HubError | undefined) => void;
 
 /** Tells when the state of a shard has caught up with its log. */
-export class CatchUp {
+export class ReadBarrier {
   private readonly options: CatchUpOptions;
   /** Callbacks that wait until a record is applied. */
   private ahead: { readonly sequence: number; readonly act: () => void }[] = [];
@@ -67,7 +67,7 @@ export class CatchUp {
 }
 
 /** Calls `act` when all these owners have applied everything that is stored by now, or with an error. */
-export function allToEnd(owners: readonly { readonly catchUp: CatchUp }[], act: Act): void {
+export function allToEnd(owners: readonly { readonly catchUp: ReadBarrier }[], act: Act): void {
   let left = owners.length;
   let failed: HubError | undefined;
   for (const { catchUp } of owners) {

@@ -7,8 +7,8 @@ import { checkpointOf, readOwnerHead } from '../../wire/records/owner-record.ts'
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Checkpoint } from './checkpoint.ts';
 import { CheckpointParts, readCheckpoint } from './checkpoint.ts';
-import type { Applied } from './state-machine.ts';
-import { Effects } from './state-machine.ts';
+import type { StateListener } from './state-machine.ts';
+import { StateMachine } from './state-machine.ts';
 
 /**
  * Applies the records of a shard's log to its state, in order. The retained records are enough: they give the same
@@ -18,9 +18,9 @@ import { Effects } from './state-machine.ts';
  * the owner has written which tasks to drop. Tasks that arrived while that checkpoint was being written are kept until
  * it is complete, and are then judged as they were at first.
  */
-export class Applier {
+export class Replayer {
   private readonly state: ShardState;
-  private readonly effects: Effects;
+  private readonly effects: StateMachine;
   private isLive = false;
   /** Sequence number of the first record; 0 if there was none yet. */
   private first = 0;
@@ -37,7 +37,7 @@ export class Applier {
   /** `known` caches decoded names, and all shards of a broker may share it. `key` is the log's key for id hashes. */
   constructor(state: ShardState, known: TextCache, key: IdKey) {
     this.state = state;
-    this.effects = new Effects(state, known, key);
+    this.effects = new StateMachine(state, known, key);
   }
 
   /** The latest time that an owner has written. */
@@ -50,8 +50,8 @@ export class Applier {
    *
    * @throws HubError like {@link apply}, for records that were kept until now. The replay has ended all the same.
    */
-  live(applied: Applied): void {
-    if (!this.state.knowing) this.learn(undefined);
+  live(applied: StateListener): void {
+    if (!this.state.knowing) this.restore(undefined);
     this.effects.applied = applied;
     this.isLive = true;
     for (const [order, tag] of this.state.undropped) applied.duplicate(order, tag);
@@ -77,7 +77,7 @@ export class Applier {
     const checkpoint = subject === 'owner' ? this.checkpointIn(bytes) : undefined;
     this.waiting.push({ sequence, subject, bytes });
     if (subject === 'tasks' || this.gathered.begun) return;
-    if (checkpoint && checkpoint.cut >= this.first) this.learn(checkpoint);
+    if (checkpoint && checkpoint.cut >= this.first) this.restore(checkpoint);
     else this.applyWaiting(Infinity);
     this.reportUnread();
   }
@@ -113,7 +113,7 @@ export class Applier {
    * Restores what the checkpoint says about the time before the log begins, if there is one. Then applies what was
    * kept.
    */
-  private learn(checkpoint: Checkpoint | undefined): void {
+  private restore(checkpoint: Checkpoint | undefined): void {
     const { state } = this;
     this.applyWaiting(checkpoint ? checkpoint.sequence : Infinity);
     if (checkpoint) {

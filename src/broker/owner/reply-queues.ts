@@ -4,7 +4,7 @@ import type { Consumer } from './consumer.ts';
 
 const NO_LANES: ReadonlySet<number> = new Set();
 
-/** Options of {@link Lanes}. */
+/** Options of {@link ReplyQueues}. */
 export interface LanesOptions {
   readonly state: ShardState;
   readonly subscriptions: Subscriptions<Consumer>;
@@ -16,7 +16,7 @@ export interface LanesOptions {
  * The lanes of a shard that hold results, each for one session. When that is gone for good, or does not read results any
  * more, others of its agent get them.
  */
-export class Lanes {
+export class ReplyQueues {
   private readonly options: LanesOptions;
   /** By the reply mailbox that they belong to. */
   private readonly lanes = new Map<string, Set<number>>();

@@ -1,15 +1,15 @@
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../core/shard/task-table.ts';
-import { runId, Timetable } from '../../core/cron.ts';
+import { runId, CronSchedule } from '../../core/cron.ts';
 import type { Logger } from '../../std/logger.ts';
 import { encodeEntry, entryBody, entryHash, entryHead, entryMaxAttempts } from '../../wire/records/entry.ts';
 import { LAST_MS, runOf, taskHash } from '../../wire/native/task-scan.ts';
-import { Decided, type Decisions } from './uncommitted.ts';
-import { factsOf } from './task-fields.ts';
-import type { Holders } from './lease-table.ts';
+import { PendingTransition, type Uncommitted } from './uncommitted.ts';
+import { fieldsOf } from './task-fields.ts';
+import type { LeaseTable } from './lease-table.ts';
 import type { Journal } from './journal.ts';
-import type { Parcels } from './outbox-writer.ts';
+import type { OutboxWriter } from './outbox-writer.ts';
 
 /** What a run takes over from its schedule. */
 const INHERITED = Flag.answers | Flag.runLimit;
@@ -23,9 +23,9 @@ export interface SchedulesOptions {
   readonly idKey: IdKey;
   readonly state: ShardState;
   readonly journal: Journal;
-  readonly parcels: Parcels;
-  readonly decisions: Decisions;
-  readonly holders: Holders;
+  readonly parcels: OutboxWriter;
+  readonly decisions: Uncommitted;
+  readonly holders: LeaseTable;
   readonly logger: Logger;
 }
 
@@ -47,11 +47,11 @@ export class Schedules {
   due(slot: number, now: number): void {
     const { state, journal, decisions, shard, logger } = this.options;
     const { tasks } = state;
-    const { id, repeat, ttlMs } = factsOf(state, slot);
+    const { id, repeat, ttlMs } = fieldsOf(state, slot);
     const last = tasks.accepted[slot]!;
     let [latest, next] = [last, now + UNREADABLE_MS];
     try {
-      const times = new Timetable(repeat!);
+      const times = new CronSchedule(repeat!);
       // After the clock was set back, the last run is yet to come.
       if (tasks.notBefore[slot]! <= now || last > now) latest = times.last(now);
       next = Math.min(times.next(now), LAST_MS);
@@ -63,7 +63,7 @@ export class Schedules {
     if (runs) this.run(slot, runId(id, latest), ttlMs, now);
     journal.record.repeat(tasks.order[slot]!, tasks.tag[slot]!, slot, runs ? latest : last, next);
     journal.touch();
-    decisions.decided[slot] = Decided.returning;
+    decisions.decided[slot] = PendingTransition.returning;
   }
 
   private run(slot: number, id: string, ttlMs: number, now: number): void {

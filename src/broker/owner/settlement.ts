@@ -29,12 +29,12 @@ export function settle(
   }
   const slot = holders.held(lease, session);
   if (scan.verdict !== Verdict.failed)
-    return endings.giveBack(slot, now, scan.retryAfterMs > 0 ? now + scan.retryAfterMs : 0);
+    return endings.requeue(slot, now, scan.retryAfterMs > 0 ? now + scan.retryAfterMs : 0);
   const error = textOf(bytes, scan.errorStart, scan.errorEnd);
   const stack = textOf(bytes, scan.stackStart, scan.stackEnd);
   const by = { executor: holders.executor(slot), payload: answerIn(bytes, scan), stack };
   if (scan.retryable) endings.retry(slot, error, scan.retryAfterMs, now, by);
-  else endings.giveUp(slot, 'rejected', error, now, by);
+  else endings.deadLetter(slot, 'rejected', error, now, by);
 }
 
 function answerIn(bytes: Uint8Array, scan: SettlementScan): ResultPayload {

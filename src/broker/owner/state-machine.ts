@@ -13,7 +13,7 @@ import type {
   CheckpointPart,
   CopiedTask,
   OwnerOperations,
-  Posting,
+  OutboxMessageFields,
 } from '../../wire/records/owner-record.ts';
 import { readOwner, readOwnerHead } from '../../wire/records/owner-record.ts';
 import type { TasksVisitor } from '../../wire/records/tasks-record.ts';
@@ -22,7 +22,7 @@ import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
 
 /** Receives what follows from each record, for the owner that serves the shard. A replay does not need it. */
-export interface Applied {
+export interface StateListener {
   /** A new task or result has arrived in its mailbox. */
   arrived(slot: number): void;
   /** A task or result has arrived that was in a mailbox of another shard before. */
@@ -48,7 +48,7 @@ export interface Applied {
 type Past = Pick<CopiedTask, 'attempts' | 'deliveries' | 'death'>;
 
 /** Ignores all of it, as a replay does. */
-export const IGNORED: Applied = {
+export const IGNORED: StateListener = {
   arrived() {},
   movedHere() {},
   queued() {},
@@ -62,9 +62,9 @@ export const IGNORED: Applied = {
 };
 
 /** Applies the records of a shard's log to its state. Pure: the same records always give the same state. */
-export class Effects implements TasksVisitor, OwnerOperations {
+export class StateMachine implements TasksVisitor, OwnerOperations {
   /** Is told what follows from the records. */
-  applied: Applied = IGNORED;
+  applied: StateListener = IGNORED;
   /** The latest time that an owner has written, in Unix milliseconds. If the clock was set back, it is yet to come. */
   latest = 0;
   private readonly state: ShardState;
@@ -251,7 +251,7 @@ export class Effects implements TasksVisitor, OwnerOperations {
     arrival.deadline = task.deadline;
     arrival.offset = start;
     arrival.length = entryLength(this.bytes, start);
-    const slot = state.welcome(arrival);
+    const slot = state.enqueueMigrated(arrival);
     arrival.accepted = accepted;
     if (slot === NONE) return this.duplicate();
     this.restore(slot, task);
@@ -263,7 +263,7 @@ export class Effects implements TasksVisitor, OwnerOperations {
     const { tasks } = this.state;
     tasks.attempts[slot] = attempts;
     tasks.deliveries[slot] = deliveries;
-    if (death) this.state.bury(slot, death);
+    if (death) this.state.markDead(slot, death);
   }
 
   lease(session: string, order: number, tag: number, hint: number, resumes: boolean): void {
@@ -316,7 +316,7 @@ export class Effects implements TasksVisitor, OwnerOperations {
   ): void {
     const slot = this.state.find(order, tag, hint);
     if (slot === NONE) return;
-    this.state.kill(slot, deliveries, { reason, error, at: this.now }, counts);
+    this.state.deadLetter(slot, deliveries, { reason, error, at: this.now }, counts);
     this.applied.died(slot);
   }
 
@@ -400,7 +400,7 @@ export class Effects implements TasksVisitor, OwnerOperations {
     state.types.release(arrival.type);
   }
 
-  post(posting: Posting): void {
+  post(posting: OutboxMessageFields): void {
     const { destination, number, mailbox, type, entry } = posting;
     this.state.outbox.add(destination, { number, mailbox, type, entry, sequence: this.sequence });
     this.applied.posted(destination);

@@ -1,12 +1,12 @@
 import { laneOf } from '../../core/placement/rules.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Flag } from '../../core/shard/task-table.ts';
-import type { TaskFacts } from '../../wire/native/task-scan.ts';
+import type { TaskFields } from '../../wire/native/task-scan.ts';
 import { taskFacts } from '../../wire/native/task-scan.ts';
 import { entryBody, entryOrigin } from '../../wire/records/entry.ts';
 
 /** What the publisher has said about the task in this slot. */
-export function factsOf({ tasks, batches }: ShardState, slot: number): TaskFacts {
+export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFields {
   return taskFacts(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
 }
 
@@ -15,7 +15,7 @@ export function addresseeOf(state: ShardState, slot: number): string {
   const name = state.mailboxes.name(state.tasks.mailbox[slot]!);
   // Other brokers may know before this one that it is split.
   const part = name.includes('~') ? laneOf(name) : undefined;
-  return part && factsOf(state, slot).to === part.base ? part.base : name;
+  return part && fieldsOf(state, slot).to === part.base ? part.base : name;
 }
 
 /** Id of the session that published the task, or ''. */
@@ -27,7 +27,7 @@ export function originOf({ tasks, batches }: ShardState, slot: number): string {
 export function recipientOf(
   state: ShardState,
   slot: number,
-  { requester }: TaskFacts = factsOf(state, slot),
+  { requester }: TaskFields = fieldsOf(state, slot),
 ): string {
   const origin = state.tasks.flags[slot]! & Flag.shared ? '' : originOf(state, slot);
   return origin === '' ? requester : `${requester}#${origin}`;

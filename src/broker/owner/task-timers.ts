@@ -1,24 +1,24 @@
 import type { ShardState } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
-import { Alarms } from './timer-queue.ts';
-import { factsOf } from './task-fields.ts';
+import { TimerQueue } from './timer-queue.ts';
+import { fieldsOf } from './task-fields.ts';
 
 /** Knows when each task of a shard needs attention next: it is due, it expires, or it has run for too long. */
-export class Agenda {
+export class TaskTimers {
   private readonly state: ShardState;
   private readonly clock: Clock;
   /** For what is to happen at a time of day. */
-  private readonly alarms: Alarms;
+  private readonly alarms: TimerQueue;
   /** For what is to happen after some time, whatever becomes of the clock. */
-  private readonly timeouts: Alarms;
+  private readonly timeouts: TimerQueue;
 
   /** `ring` gets the slots of tasks whose time has come, once the agenda is {@link open}. */
   constructor(state: ShardState, clock: Clock, ring: (slots: Iterable<number>) => void) {
     this.state = state;
     this.clock = clock;
-    this.alarms = new Alarms(clock, ring);
-    this.timeouts = new Alarms(
+    this.alarms = new TimerQueue(clock, ring);
+    this.timeouts = new TimerQueue(
       { now: () => clock.elapsed(), after: (ms, run) => clock.after(ms, run) },
       ring,
     );
@@ -54,7 +54,7 @@ export class Agenda {
     this.alarms.set(slot, flags[slot]! & Flag.deadline ? Math.min(due, deadline[slot]!) : due);
     // The clock may be set back meanwhile. A time of day comes later then, but a delay or a back-off is over as planned.
     if (deliveries[slot]! > 0 || kind[slot] === Kind.schedule) return this.after(slot, due - since);
-    const { delayMs } = factsOf(this.state, slot);
+    const { delayMs } = fieldsOf(this.state, slot);
     if (delayMs > 0) this.after(slot, Math.min(due - this.clock.now(), delayMs));
   }
 

@@ -3,7 +3,7 @@ import type { Pace } from '../../core/throttles.ts';
 import { Starts, Throttles } from '../../core/throttles.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
-import type { Holders } from './lease-table.ts';
+import type { LeaseTable } from './lease-table.ts';
 
 /**
  * When there are this many gates, those of mailboxes that are gone are removed if they have nothing to remember; then
@@ -16,7 +16,7 @@ const ABORT_GRACE_MS = 10_000;
 /** Options of {@link Throttling}. */
 export interface ThrottlingOptions {
   readonly state: ShardState;
-  readonly holders: Holders;
+  readonly holders: LeaseTable;
   /** Returns the current throttles, which are another object after each change. */
   readonly throttles: () => Throttles;
   /** Looks whether the mailbox can deliver something. */

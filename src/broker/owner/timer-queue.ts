@@ -13,9 +13,9 @@ const TOGETHER = 1000;
  * Up to one alarm per task, with a single timer for all of them. Times are in milliseconds by `clock.now`, which may be
  * the wall clock, or a stopwatch for those that must not depend on it.
  */
-export class Alarms {
+export class TimerQueue {
   private readonly clock: AlarmClock;
-  private readonly ring: (slots: Iterable<number>) => void;
+  private readonly fire: (slots: Iterable<number>) => void;
   private readonly heap = new SlotHeap();
   private timer: Timer | undefined;
   private timerAt = -Infinity;
@@ -24,9 +24,9 @@ export class Alarms {
    * `ring` gets the slots of tasks whose time has come, once the alarms are {@link open}. It may set alarms. Those that it
    * does not take come again.
    */
-  constructor(clock: AlarmClock, ring: (slots: Iterable<number>) => void) {
+  constructor(clock: AlarmClock, fire: (slots: Iterable<number>) => void) {
     this.clock = clock;
-    this.ring = ring;
+    this.fire = fire;
   }
 
   /** Lets alarms ring from now on. Those that are overdue ring at once. */
@@ -64,7 +64,7 @@ export class Alarms {
     const wait = Math.min(Math.max(0, at - this.clock.now()), LONGEST_MS);
     this.timer = this.clock.after(wait, () => {
       this.timerAt = Infinity;
-      this.ring(this.due());
+      this.fire(this.due());
       this.arm();
     });
   }

@@ -1,4 +1,4 @@
-import { Awaiting, type Awaited } from '../../core/shard/pending-replies.ts';
+import { PendingReplies, type Awaited } from '../../core/shard/pending-replies.ts';
 import { bareName } from '../../core/namespace.ts';
 import type { DeathReason, ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
@@ -7,21 +7,21 @@ import type { Metrics, TaskTypeMetrics } from '../../obs/metrics.ts';
 import type { Random } from '../../std/clock.ts';
 import { backoff } from '../../std/backoff.ts';
 import { clipped } from '../../std/errors.ts';
-import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { entryMaxAttempts } from '../../wire/records/entry.ts';
 import { writeFailure } from '../../wire/records/failure-text.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { Posting } from '../../wire/records/owner-record.ts';
+import type { OutboxMessageFields } from '../../wire/records/owner-record.ts';
 import type { ResultPayload } from '../../wire/native/result.ts';
 import { answerText } from '../../wire/native/result.ts';
 import { endedState } from '../../wire/native/task-state.ts';
-import { factsOf, recipientOf } from './task-fields.ts';
-import type { Holders } from './lease-table.ts';
-import { Decided, type Decisions } from './uncommitted.ts';
+import { fieldsOf, recipientOf } from './task-fields.ts';
+import type { LeaseTable } from './lease-table.ts';
+import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 import type { Journal } from './journal.ts';
-import type { Parcels } from './outbox-writer.ts';
-import type { Recorder } from './watch-buffer.ts';
-import type { Suspect, Trials } from './poison-detector.ts';
+import type { OutboxWriter } from './outbox-writer.ts';
+import type { WatchBuffer } from './watch-buffer.ts';
+import type { Suspect, PoisonDetector } from './poison-detector.ts';
 
 /** Defaults for tasks that don't set their own values. */
 export interface DeliveryDefaults {
@@ -47,15 +47,15 @@ const LOST = 'its worker died, or lost its connection, while it had the task';
 /** A task is no suspect if its worker has lived with it for so long: the network fails more often than that. */
 const HARMLESS_MS = 3_600_000;
 
-/** Options of {@link Endings}. */
+/** Options of {@link Transitions}. */
 export interface EndingsOptions {
   readonly state: ShardState;
   readonly journal: Journal;
-  readonly parcels: Parcels;
-  readonly decisions: Decisions;
-  readonly holders: Holders;
-  readonly trials: Trials;
-  readonly recorder: Recorder;
+  readonly parcels: OutboxWriter;
+  readonly decisions: Uncommitted;
+  readonly holders: LeaseTable;
+  readonly trials: PoisonDetector;
+  readonly recorder: WatchBuffer;
   readonly shard: number;
   readonly delivery: DeliveryDefaults;
   readonly metrics: Metrics;
@@ -66,13 +66,13 @@ export interface EndingsOptions {
  * Ends deliveries, and tasks. Each decision goes to the journal together with the result for the requester, in one
  * record, so that a crash can't separate them.
  */
-export class Endings {
+export class Transitions {
   private readonly options: EndingsOptions;
   /** Tasks that may be answered by name, and outcomes of answers, as long as the log does not have them. */
-  private readonly expected = new Awaiting();
+  private readonly expected = new PendingReplies();
   private readonly answers = new Map<string, number>();
   /** Why the latest attempts have failed, by the order of their tasks. Only for people, so the log does not have them. */
-  private readonly failures = new RecentKeys<string>(1_000, (error) => 1 + error.length / 200);
+  private readonly failures = new BoundedCache<string>(1_000, (error) => 1 + error.length / 200);
 
   constructor(options: EndingsOptions) {
     this.options = options;
@@ -90,7 +90,7 @@ export class Endings {
   succeed(slot: number, executor: string, answer: ResultPayload | undefined, now: number): void {
     const { state, holders, parcels } = this.options;
     const why = parcels.whyNotKept(slot, answer);
-    if (why !== '') return this.giveUp(slot, 'rejected', why, now, { executor, payload: answer });
+    if (why !== '') return this.deadLetter(slot, 'rejected', why, now, { executor, payload: answer });
     if (state.tasks.kind[slot] === Kind.task)
       this.completed(this.typeOf(slot), now, state.tasks.accepted[slot], holders.since(slot));
     this.finish(slot, Outcome.succeeded, executor, '', answer, now);
@@ -110,7 +110,7 @@ export class Endings {
   delivered(slot: number, now: number): void {
     const { state, journal } = this.options;
     if (state.tasks.flags[slot]! & Flag.answers && state.tasks.kind[slot] === Kind.task) {
-      const facts = factsOf(state, slot);
+      const facts = fieldsOf(state, slot);
       const { id, type } = facts;
       const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
       const times = { acceptedAt: state.tasks.accepted[slot]!, deliveredAt: now };
@@ -161,8 +161,9 @@ export class Endings {
   /** Gives up a task whose time has passed, if it is still in its mailbox. */
   expire(slot: number, reason: 'deadline' | 'retention', error: string, now: number): void {
     const { state, decisions } = this.options;
-    if (decisions.decided[slot] !== Decided.nothing || state.tasks.state[slot] !== State.queued) return;
-    this.giveUp(slot, reason, error, now);
+    if (decisions.decided[slot] !== PendingTransition.nothing || state.tasks.state[slot] !== State.queued)
+      return;
+    this.deadLetter(slot, reason, error, now);
   }
 
   /**
@@ -172,16 +173,16 @@ export class Endings {
     const { state, decisions, journal } = this.options;
     const { tasks } = state;
     if (!state.isKept(slot)) return this.leave(slot, Outcome.cancelled, now);
-    if (decisions.decided[slot] !== Decided.nothing) return false;
+    if (decisions.decided[slot] !== PendingTransition.nothing) return false;
     // How its task ended stays known.
     journal.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
     journal.touch();
-    this.withhold(slot, Decided.ending, now);
+    this.withhold(slot, PendingTransition.ending, now);
     return true;
   }
 
   /** Ends a task that lives in another cluster now, and may come back from there. Returns false if somebody has it. */
-  emigrate(slot: number, now: number): boolean {
+  markExported(slot: number, now: number): boolean {
     return this.leave(slot, Outcome.moved, now);
   }
 
@@ -194,13 +195,14 @@ export class Endings {
    * Puts a dead letter back into its mailbox. Returns false if it is none, or was delivered too often to get another
    * lease.
    */
-  revive(slot: number): boolean {
+  redrive(slot: number): boolean {
     const { state, decisions, journal } = this.options;
     const { tasks } = state;
-    if (tasks.state[slot] !== State.dead || decisions.decided[slot] !== Decided.nothing) return false;
+    if (tasks.state[slot] !== State.dead || decisions.decided[slot] !== PendingTransition.nothing)
+      return false;
     if (state.isKept(slot)) return false;
     if (tasks.deliveries[slot]! >= MOST_DELIVERIES) return false;
-    decisions.decided[slot] = Decided.returning;
+    decisions.decided[slot] = PendingTransition.returning;
     journal.record.revive(tasks.order[slot]!, tasks.tag[slot]!, slot);
     journal.touch();
     return true;
@@ -212,7 +214,7 @@ export class Endings {
     journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
     journal.touch();
     recorder.record(slot, endedState(outcome));
-    this.withhold(slot, Decided.ending, now);
+    this.withhold(slot, PendingTransition.ending, now);
   }
 
   /**
@@ -230,14 +232,14 @@ export class Endings {
     const { state, holders, delivery, random } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.result)
-      return this.giveBack(slot, now, now + (retryAfterMs || delivery.backoffInitialMs), true);
+      return this.requeue(slot, now, now + (retryAfterMs || delivery.backoffInitialMs), true);
     const attempts = holders.attempts(slot) + 1;
-    if (attempts >= this.mostAttempts(slot)) return this.giveUp(slot, 'attempts', error, now, by);
-    const initialMs = factsOf(state, slot).backoffMs || delivery.backoffInitialMs;
+    if (attempts >= this.mostAttempts(slot)) return this.deadLetter(slot, 'attempts', error, now, by);
+    const initialMs = fieldsOf(state, slot).backoffMs || delivery.backoffInitialMs;
     const pause =
       retryAfterMs || backoff(attempts, { initialMs, maxMs: delivery.backoffMaxMs }, random.float());
     this.failures.set(tasks.order[slot]!, clipped(error));
-    this.giveBack(slot, now, now + pause, true, marks);
+    this.requeue(slot, now, now + pause, true, marks);
   }
 
   /**
@@ -260,7 +262,7 @@ export class Endings {
     const marks = isSuspect && livedMs < HARMLESS_MS ? Flag.lost | Flag.suspect : Flag.lost;
     // What must not be tried twice is not tried twice, whoever is to blame.
     if (counts || most === 1 || tasks.kind[slot] !== Kind.task) this.retry(slot, LOST, 0, now, NOBODY, marks);
-    else this.giveBack(slot, now, 0, false, marks);
+    else this.requeue(slot, now, 0, false, marks);
   }
 
   private mostAttempts(slot: number): number {
@@ -271,11 +273,11 @@ export class Endings {
   }
 
   /** Puts the task back into its mailbox. If it was delivered too often to get another lease, gives it up. */
-  giveBack(slot: number, now: number, notBefore = 0, counts = false, marks = 0): void {
+  requeue(slot: number, now: number, notBefore = 0, counts = false, marks = 0): void {
     const { state, journal, holders, recorder } = this.options;
     const deliveries = holders.delivery(slot);
     if (deliveries >= MOST_DELIVERIES)
-      return this.giveUp(slot, 'attempts', `it came back from ${MOST_DELIVERIES} deliveries`, now);
+      return this.deadLetter(slot, 'attempts', `it came back from ${MOST_DELIVERIES} deliveries`, now);
     const { order, tag } = state.tasks;
     journal.record.release(order[slot]!, tag[slot]!, slot, deliveries, notBefore, counts, marks);
     journal.touch();
@@ -284,11 +286,11 @@ export class Endings {
       notBefore > now ? TaskState.DELAYED : TaskState.QUEUED,
       counts ? this.failureOf(slot) : '',
     );
-    this.withhold(slot, marks & Flag.lost ? Decided.lost : Decided.returning, now);
+    this.withhold(slot, marks & Flag.lost ? PendingTransition.lost : PendingTransition.returning, now);
   }
 
   /** Makes the task a dead letter, and tells its requester, with the answer of its worker. */
-  giveUp(slot: number, reason: DeathReason, error: string, now: number, by: Answer = NOBODY): void {
+  deadLetter(slot: number, reason: DeathReason, error: string, now: number, by: Answer = NOBODY): void {
     const { state, journal, parcels, holders, recorder, metrics } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.result) return this.finishSilently(slot, Outcome.expired, now);
@@ -310,7 +312,7 @@ export class Endings {
     parcels.answer(slot, outcome, by.executor, error, by.payload, now, attempts);
     journal.touch();
     recorder.record(slot, TaskState.DEAD, error, by.executor);
-    this.withhold(slot, Decided.ending, now);
+    this.withhold(slot, PendingTransition.ending, now);
     metrics.dead.of(reason).add();
     const type = this.typeOf(slot);
     if (expired) type.expired.add();
@@ -337,17 +339,17 @@ export class Endings {
   }
 
   /** Sends the task to another shard, in this parcel. Here it ends with this outcome. */
-  send(slot: number, outcome: number, parcel: Omit<Posting, 'number'>, now: number): void {
+  send(slot: number, outcome: number, parcel: Omit<OutboxMessageFields, 'number'>, now: number): void {
     const { state, journal, parcels } = this.options;
     journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
     parcels.send(parcel, now);
     journal.touch();
-    this.withhold(slot, Decided.moving, now);
+    this.withhold(slot, PendingTransition.moving, now);
   }
 
   private leave(slot: number, outcome: number, now: number): boolean {
     const { decisions, holders } = this.options;
-    if (holders.isHeld(slot) || decisions.decided[slot] !== Decided.nothing) return false;
+    if (holders.isHeld(slot) || decisions.decided[slot] !== PendingTransition.nothing) return false;
     this.finishSilently(slot, outcome, now);
     return true;
   }
@@ -365,7 +367,7 @@ export class Endings {
     parcels.answer(slot, outcome, executor, error, answer, now, holders.attempts(slot) + 1);
     journal.touch();
     recorder.record(slot, endedState(outcome), error, executor);
-    this.withhold(slot, Decided.ending, now);
+    this.withhold(slot, PendingTransition.ending, now);
   }
 
   /** Keeps the task from everybody until the decision is in the log. */

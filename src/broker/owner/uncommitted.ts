@@ -1,7 +1,7 @@
 import { grown, NONE } from '../../core/shard/task-table.ts';
 
 /** What the owner has decided about a task, as long as that is not in the log. */
-export const Decided = {
+export const PendingTransition = {
   nothing: 0,
   /** Delivered. The lease is still to be written. */
   leasing: 1,
@@ -16,7 +16,7 @@ export const Decided = {
 } as const;
 
 /** Columns beside the task table, for what only a live owner has to know. */
-export class Decisions {
+export class Uncommitted {
   decided = new Uint8Array(0);
   /** Id of the attachment that holds the task, or `NONE`. */
   holder = new Uint32Array(0);
@@ -35,7 +35,7 @@ export class Decisions {
 
   /** Forgets the decision and the holder. */
   clear(slot: number): void {
-    this.decided[slot] = Decided.nothing;
+    this.decided[slot] = PendingTransition.nothing;
     this.holder[slot] = NONE;
   }
 }

@@ -16,8 +16,8 @@ import {
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { addresseeOf, factsOf } from './task-fields.ts';
-import type { Holders } from './lease-table.ts';
+import { addresseeOf, fieldsOf } from './task-fields.ts';
+import type { LeaseTable } from './lease-table.ts';
 
 /** How long a mailbox is recorded after somebody has read its events, in milliseconds. */
 const INTEREST_MS = 10_000;
@@ -33,11 +33,11 @@ interface Recorded {
   readonly event: TaskEvent;
 }
 
-/** Options of {@link Recorder}. */
+/** Options of {@link WatchBuffer}. */
 export interface RecorderOptions {
   readonly state: ShardState;
   readonly clock: Clock;
-  readonly holders: Holders;
+  readonly holders: LeaseTable;
 }
 
 /**
@@ -45,7 +45,7 @@ export interface RecorderOptions {
  * there is nobody to deliver to, or to wait for. It uses no timers and no randomness either: a simulation checks that
  * everything happens as if nobody watched.
  */
-export class Recorder {
+export class WatchBuffer {
   private readonly options: RecorderOptions;
   /** The mailboxes that are recorded, and when somebody has last read their events. */
   private readonly watched = new Map<string, number>();
@@ -102,7 +102,7 @@ export class Recorder {
       this.missing = number;
       return;
     }
-    const { id, type, requester } = factsOf(shard, slot);
+    const { id, type, requester } = fieldsOf(shard, slot);
     const event = create(TaskEventSchema, {
       atMs: milliseconds(now),
       state,

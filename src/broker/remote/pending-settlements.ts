@@ -1,14 +1,14 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
-import type { Relayed } from './relayed-session.ts';
+import type { RelayedSession } from './relayed-session.ts';
 
 /** When an owner could not take a settlement, it is sent again after this time, in milliseconds. */
 const AGAIN_MS = 100;
 
 /** A serialized settlement in `bytes[start, end)` that no owner has answered yet. */
 export interface PendingSettlement {
-  readonly relayed: Relayed;
+  readonly relayed: RelayedSession;
   readonly shard: number;
   readonly bytes: Uint8Array;
   readonly start: number;
@@ -57,7 +57,7 @@ export class PendingSettlements {
   }
 
   /** Owners have forgotten the session, and what they were asked for it. Asks again. */
-  askAnew(relayed: Relayed): void {
+  askAnew(relayed: RelayedSession): void {
     for (const [call, settlement] of this.pending) {
       if (settlement.relayed !== relayed) continue;
       settlement.asked = undefined;
@@ -75,7 +75,7 @@ export class PendingSettlements {
   }
 
   /** Drops the settlements of a session, because nobody waits for them any more. */
-  drop(relayed: Relayed): void {
+  drop(relayed: RelayedSession): void {
     for (const [call, settlement] of this.pending)
       if (settlement.relayed === relayed) this.pending.delete(call);
   }

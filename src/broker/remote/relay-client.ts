@@ -10,34 +10,34 @@ import type { LeaseName } from '../../wire/native/lease.ts';
 import { leaseBytes, nameOf } from '../../wire/native/lease.ts';
 import { NOT_YOURS } from '../owner/consumer.ts';
 import type { Owner } from '../owner/owner.ts';
-import type { Trials } from '../owner/poison-detector.ts';
+import type { PoisonDetector } from '../owner/poison-detector.ts';
 import type { PendingSettlement } from './pending-settlements.ts';
 import { PendingSettlements } from './pending-settlements.ts';
-import { Relayed } from './relayed-session.ts';
+import { RelayedSession } from './relayed-session.ts';
 import type { Hearer } from './remote-owner.ts';
 import { RemoteOwner } from './remote-owner.ts';
-import type { Seat } from '../sessions/binding.ts';
-import type { EdgeSession } from '../sessions/registry.ts';
+import type { Binding } from '../sessions/binding.ts';
+import type { LocalSession } from '../sessions/registry.ts';
 
 /** How long a suspect waits at its owner if the session has one of another broker, in milliseconds. */
 const SUSPECTS_MS = 5000;
 
 /** A session that will not come back. `counts`: its leases count as attempts. */
 interface Farewell {
-  readonly relayed: Relayed;
+  readonly relayed: RelayedSession;
   readonly counts: boolean;
 }
 
-/** Options of {@link Relay}. */
+/** Options of {@link RelayClient}. */
 export interface RelayOptions {
   readonly cluster: Cluster;
   readonly shards: () => number;
   /** Whether an owner on this broker has the shard: it serves, or is writing its last decisions. */
   readonly serves: (shard: number) => boolean;
   readonly clock: Clock;
-  readonly trials: Trials;
+  readonly trials: PoisonDetector;
   /** Called when a later incarnation of the session is known elsewhere. */
-  readonly replaced: (session: EdgeSession, by: number) => void;
+  readonly replaced: (session: LocalSession, by: number) => void;
 }
 
 /**
@@ -47,11 +47,11 @@ export interface RelayOptions {
  * what, and which settlements are not acknowledged. So it does not matter what was lost before. As long as there is no
  * owner, all this waits here.
  */
-export class Relay implements LinkListener, Hearer {
+export class RelayClient implements LinkListener, Hearer {
   readonly settlements: PendingSettlements;
   private readonly options: RelayOptions;
-  private readonly sessions = new Map<string, Relayed>();
-  private readonly byRef = new Map<number, Relayed>();
+  private readonly sessions = new Map<string, RelayedSession>();
+  private readonly byRef = new Map<number, RelayedSession>();
   /** Brokers to which a link is open. */
   private readonly owners = new Map<string, RemoteOwner>();
   /** Sessions that ended while nobody served a shard in which they have leases, by shard and id. */
@@ -68,16 +68,16 @@ export class Relay implements LinkListener, Hearer {
   // ── What sessions want ───────────────────────────────────────────────────────────────────────
 
   /** Attaches at the owner of the shard, as soon as there is one. */
-  attach(seat: Seat, session: EdgeSession): void {
+  attach(seat: Binding, session: LocalSession): void {
     const relayed = this.relayed(session);
     this.ownerOf(seat.shard)?.attach(relayed, seat);
   }
 
-  detach(seat: Seat, session: string): void {
+  detach(seat: Binding, session: string): void {
     this.inform(session, seat.shard, (ops, ref) => ops.detach(ref, seat.spec.number));
   }
 
-  resize(seat: Seat, session: string): void {
+  resize(seat: Binding, session: string): void {
     this.inform(session, seat.shard, (ops, ref) => ops.window(ref, seat.spec.number, seat.window));
   }
 
@@ -95,7 +95,7 @@ export class Relay implements LinkListener, Hearer {
    * then.
    */
   settle(
-    session: EdgeSession,
+    session: LocalSession,
     shard: number,
     bytes: Uint8Array,
     start: number,
@@ -120,7 +120,7 @@ export class Relay implements LinkListener, Hearer {
    * The client has connected, and lists what it holds in the shard. What it was given and does not list has never
    * reached it.
    */
-  reconcile(session: EdgeSession, shard: number, leases: readonly LeaseName[]): void {
+  reconcile(session: LocalSession, shard: number, leases: readonly LeaseName[]): void {
     const relayed = this.relayed(session);
     // It has come back after all, before any owner was told that it would not.
     this.farewells.get(shard)?.delete(session.session);
@@ -149,7 +149,7 @@ export class Relay implements LinkListener, Hearer {
   }
 
   /** Returns a task that has not reached the client. It is not delivered again before `afterMs`. */
-  release(session: EdgeSession, lease: LeaseName, afterMs: number): void {
+  release(session: LocalSession, lease: LeaseName, afterMs: number): void {
     const name = nameOf(lease);
     const verdict = { case: 'released', value: { afterMs } } as const;
     const released = create(SettlementSchema, { lease: leaseBytes(lease), verdict });
@@ -161,7 +161,7 @@ export class Relay implements LinkListener, Hearer {
   }
 
   /** Removes a lease that the session does not have, and that its owner does not know either. */
-  forsake(session: EdgeSession, lease: LeaseName): void {
+  forsake(session: LocalSession, lease: LeaseName): void {
     const relayed = this.sessions.get(session.session);
     const held = relayed?.leases.find(lease);
     if (held?.tag !== lease.tag || held.delivery !== lease.delivery || held.epoch !== lease.epoch) return;
@@ -169,7 +169,7 @@ export class Relay implements LinkListener, Hearer {
   }
 
   /** The client has connected, which makes this a later incarnation. */
-  renewed(session: EdgeSession): void {
+  renewed(session: LocalSession): void {
     const relayed = this.sessions.get(session.session);
     if (!relayed) return;
     for (const owner of this.ownersThatKnow(relayed)) owner.describe(relayed);
@@ -179,7 +179,7 @@ export class Relay implements LinkListener, Hearer {
    * The session will not come back. `counts`: its leases count as attempts. If it was one of this broker's clients, all
    * owners are told. Even one that has never heard of it may keep results for it, which others may get now.
    */
-  gone(session: string, counts: boolean, ours?: EdgeSession): void {
+  gone(session: string, counts: boolean, ours?: LocalSession): void {
     const relayed = this.sessions.get(session) ?? (ours && this.relayed(ours));
     if (!relayed) return;
     const hearing = ours ? this.owners.values() : this.ownersThatKnow(relayed);
@@ -201,7 +201,7 @@ export class Relay implements LinkListener, Hearer {
   // ── Which owner there is ─────────────────────────────────────────────────────────────────────
 
   /** Notes a lease that was given by an owner on this broker, which has stopped serving. */
-  hold(session: EdgeSession, lease: LeaseName, seat: Seat | undefined): void {
+  hold(session: LocalSession, lease: LeaseName, seat: Binding | undefined): void {
     const { leases } = this.relayed(session);
     // While that owner wrote its last decisions, the client may have said that it never got this.
     if (leases.isMissing(lease)) session.leaseEnded(lease);
@@ -226,7 +226,7 @@ export class Relay implements LinkListener, Hearer {
    */
   served(
     owner: Owner,
-    sessions: Iterable<EdgeSession>,
+    sessions: Iterable<LocalSession>,
     settle: (settlement: PendingSettlement) => void,
   ): void {
     const { shard } = owner;
@@ -264,7 +264,7 @@ export class Relay implements LinkListener, Hearer {
   }
 
   /** Tells the owner of the shard everything about a session. Its earlier answers no longer count. */
-  private tellAll(relayed: Relayed, shard: number, owner: RemoteOwner): void {
+  private tellAll(relayed: RelayedSession, shard: number, owner: RemoteOwner): void {
     const seats = [...relayed.session.seats()].filter((seat) => seat.shard === shard);
     const isStranger = seats.length === 0 && !relayed.seatedIn.has(shard);
     if (isStranger && !relayed.leases.concerns(shard)) return relayed.leases.heard(shard);
@@ -310,7 +310,7 @@ export class Relay implements LinkListener, Hearer {
     return isCurrent ? owner : undefined;
   }
 
-  private ownersThatKnow(relayed: Relayed): RemoteOwner[] {
+  private ownersThatKnow(relayed: RelayedSession): RemoteOwner[] {
     return [...this.owners.values()].filter((owner) => owner.knows(relayed));
   }
 
@@ -329,11 +329,11 @@ export class Relay implements LinkListener, Hearer {
 
   // ── How sessions are called on links ─────────────────────────────────────────────────────────
 
-  relayedAs(ref: number): Relayed | undefined {
+  relayedAs(ref: number): RelayedSession | undefined {
     return this.byRef.get(ref);
   }
 
-  tryOut({ session, leases }: Relayed, lease: LeaseName): boolean {
+  tryOut({ session, leases }: RelayedSession, lease: LeaseName): boolean {
     const { trials, clock } = this.options;
     const now = clock.now();
     if (!trials.accepts(session.session, now)) {
@@ -346,17 +346,17 @@ export class Relay implements LinkListener, Hearer {
     return true;
   }
 
-  replaced(relayed: Relayed, incarnation: number): void {
+  replaced(relayed: RelayedSession, incarnation: number): void {
     if (relayed.session.incarnation >= incarnation) return this.comeBack(relayed);
     this.leave(relayed);
     this.options.replaced(relayed.session, incarnation);
   }
 
-  private relayed(session: EdgeSession): Relayed {
+  private relayed(session: LocalSession): RelayedSession {
     const known = this.sessions.get(session.session);
     if (known?.session === session) return known;
     if (known) this.forget(known);
-    const relayed = new Relayed(++this.refs, session, this.arrivals, this.options.clock);
+    const relayed = new RelayedSession(++this.refs, session, this.arrivals, this.options.clock);
     this.sessions.set(session.session, relayed);
     this.byRef.set(relayed.ref, relayed);
     return relayed;
@@ -366,7 +366,7 @@ export class Relay implements LinkListener, Hearer {
    * An owner took an earlier connection of the client for the latest, and forgot what it was told about this one. Tells
    * it everything again under a new number, so that what was said about the old one is void.
    */
-  private comeBack(relayed: Relayed): void {
+  private comeBack(relayed: RelayedSession): void {
     const owners = this.takeLeave(relayed);
     this.byRef.delete(relayed.ref);
     relayed.ref = ++this.refs;
@@ -376,19 +376,19 @@ export class Relay implements LinkListener, Hearer {
   }
 
   /** The session is elsewhere. Owners that know it only from here must not wait for it for ever. */
-  private leave(relayed: Relayed): void {
+  private leave(relayed: RelayedSession): void {
     this.takeLeave(relayed);
     this.forget(relayed);
   }
 
   /** Tells the owners that know the session that it has moved. Returns them. */
-  private takeLeave(relayed: Relayed): RemoteOwner[] {
+  private takeLeave(relayed: RelayedSession): RemoteOwner[] {
     const owners = this.ownersThatKnow(relayed);
     for (const owner of owners) owner.moved(relayed);
     return owners;
   }
 
-  private forget(relayed: Relayed): void {
+  private forget(relayed: RelayedSession): void {
     this.byRef.delete(relayed.ref);
     if (this.sessions.get(relayed.session.session) === relayed) this.sessions.delete(relayed.session.session);
     this.settlements.drop(relayed);

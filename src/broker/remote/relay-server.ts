@@ -1,7 +1,7 @@
 import type { Link, LinkListener } from '../../cluster/link.ts';
 import type { RemoteEdgeOptions } from './remote-gateway.ts';
-import { RemoteEdge } from './remote-gateway.ts';
-import { TakenSettlements } from './settlement-dedup.ts';
+import { RemoteGateway } from './remote-gateway.ts';
+import { SettlementDedup } from './settlement-dedup.ts';
 
 /** How long an edge without a link is remembered, in milliseconds. By then, it counts as dead. */
 const CUT_MS = 60_000;
@@ -12,10 +12,10 @@ const CUT_MS = 60_000;
  * What is known about an edge is forgotten when its link closes, and the edge says it again on the next one. Only
  * accepted settlements are remembered, because the edge repeats those whose answers it has not got.
  */
-export class Guests implements LinkListener {
+export class RelayServer implements LinkListener {
   private readonly options: RemoteEdgeOptions;
-  private readonly edges = new Map<string, RemoteEdge>();
-  private readonly taken = new Map<string, TakenSettlements>();
+  private readonly edges = new Map<string, RemoteGateway>();
+  private readonly taken = new Map<string, SettlementDedup>();
 
   constructor(options: RemoteEdgeOptions) {
     this.options = options;
@@ -28,9 +28,9 @@ export class Guests implements LinkListener {
   }
 
   opened(link: Link): void {
-    const taken = this.taken.get(link.peer) ?? new TakenSettlements();
+    const taken = this.taken.get(link.peer) ?? new SettlementDedup();
     this.taken.set(link.peer, taken);
-    this.edges.set(link.peer, new RemoteEdge(link, taken, this.options));
+    this.edges.set(link.peer, new RemoteGateway(link, taken, this.options));
   }
 
   received(link: Link, bytes: Buffer, start: number, end: number): void {
@@ -53,7 +53,7 @@ export class Guests implements LinkListener {
   }
 
   /** The edge on this link, unless another link has replaced it. */
-  private at(link: Link): RemoteEdge | undefined {
+  private at(link: Link): RemoteGateway | undefined {
     const edge = this.edges.get(link.peer);
     return edge?.link === link ? edge : undefined;
   }

@@ -1,7 +1,7 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import { nameOf } from '../../wire/native/lease.ts';
-import type { Seat } from '../sessions/binding.ts';
+import type { Binding } from '../sessions/binding.ts';
 
 /** Counts the leases that arrive for any session. {@link RelayedLeases.compare} uses this as its time. */
 export interface Arrivals {
@@ -11,7 +11,7 @@ export interface Arrivals {
 interface Held extends LeaseName {
   /** How many leases had arrived before. */
   readonly number: number;
-  readonly seat: Seat | undefined;
+  readonly seat: Binding | undefined;
 }
 
 /**
@@ -32,7 +32,7 @@ export class RelayedLeases {
   }
 
   /** Adds a lease that has arrived, through this seat if it is known. */
-  add(lease: LeaseName, seat: Seat | undefined): void {
+  add(lease: LeaseName, seat: Binding | undefined): void {
     let leases = this.held.get(lease.shard);
     if (!leases) this.held.set(lease.shard, (leases = new ChurnMap<number, Held>()));
     const { shard, order, tag, delivery, epoch, slot } = lease;

@@ -3,16 +3,16 @@ import type { EdgeVisitor } from '../../wire/peer/gateway-ops.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import type { Arrivals } from './relayed-leases.ts';
 import { RelayedLeases } from './relayed-leases.ts';
-import type { EdgeSession } from '../sessions/registry.ts';
+import type { LocalSession } from '../sessions/registry.ts';
 
 /** Is told that copies were taken. */
 type Giver = Pick<EdgeVisitor, 'taken'>;
 
 /** A session of this broker, as owners on other brokers know it. */
-export class Relayed {
+export class RelayedSession {
   /** Its number on links. */
   ref: number;
-  readonly session: EdgeSession;
+  readonly session: LocalSession;
   readonly leases: RelayedLeases;
   /** Shards whose owners knew of an attachment, so that they may have given out leases that never arrived. */
   readonly seatedIn = new Set<number>();
@@ -22,7 +22,7 @@ export class Relayed {
   /** Copies that listeners have got, and whose owners have not been told so, by attachment. */
   private readonly copies = new Map<number, { readonly giver: Giver; count: number }>();
 
-  constructor(ref: number, session: EdgeSession, arrivals: Arrivals, clock: Clock) {
+  constructor(ref: number, session: LocalSession, arrivals: Arrivals, clock: Clock) {
     this.ref = ref;
     this.session = session;
     this.paused = !session.connected;

@@ -10,34 +10,34 @@ import { ProgressUpdateSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import { Lease } from '../../wire/native/lease.ts';
 import { OwnerOps } from '../../wire/peer/owner-ops.ts';
-import type { Barrier } from './takeover-barrier.ts';
+import type { TakeoverBarrier } from './takeover-barrier.ts';
 import { NOT_YOURS } from '../owner/consumer.ts';
-import { Guest } from './remote-session.ts';
+import { RemoteSession } from './remote-session.ts';
 import type { Owner } from '../owner/owner.ts';
-import type { ProgressDesk } from '../sessions/progress.ts';
-import { place, resize, seatOf } from '../sessions/binding.ts';
-import type { Sessions } from '../sessions/registry.ts';
+import type { ProgressFanout } from '../sessions/progress.ts';
+import { bind, resize, seatOf } from '../sessions/binding.ts';
+import type { SessionRegistry } from '../sessions/registry.ts';
 import { settle } from '../owner/settlement.ts';
-import type { Shards } from '../shard-manager.ts';
-import type { TakenSettlements } from './settlement-dedup.ts';
+import type { ShardManager } from '../shard-manager.ts';
+import type { SettlementDedup } from './settlement-dedup.ts';
 
-/** Options of {@link RemoteEdge}. */
+/** Options of {@link RemoteGateway}. */
 export interface RemoteEdgeOptions {
   readonly clock: Clock;
-  readonly shards: Shards;
-  readonly sessions: Sessions;
-  readonly progress: ProgressDesk;
-  readonly barrier: Barrier;
+  readonly shards: ShardManager;
+  readonly sessions: SessionRegistry;
+  readonly progress: ProgressFanout;
+  readonly barrier: TakeoverBarrier;
 }
 
 /** The broker at the other end of a link, as the edge. Does here what it asks for its sessions. */
-export class RemoteEdge implements EdgeVisitor {
+export class RemoteGateway implements EdgeVisitor {
   readonly link: Link;
   private readonly ops: OwnerOps;
   private readonly options: RemoteEdgeOptions;
   /** By the numbers that the edge has given them. */
-  private readonly guests = new Map<number, Guest>();
-  private readonly settlements: TakenSettlements;
+  private readonly guests = new Map<number, RemoteSession>();
+  private readonly settlements: SettlementDedup;
   private readonly reader = new EdgeOpsReader();
   private readonly scan = new SettlementScan();
   private readonly lease = new Lease();
@@ -47,7 +47,7 @@ export class RemoteEdge implements EdgeVisitor {
   private now = 0;
 
   /** `settlements` were accepted from this edge on former links. */
-  constructor(link: Link, settlements: TakenSettlements, options: RemoteEdgeOptions) {
+  constructor(link: Link, settlements: SettlementDedup, options: RemoteEdgeOptions) {
     this.link = link;
     this.ops = new OwnerOps(link);
     this.settlements = settlements;
@@ -97,7 +97,7 @@ export class RemoteEdge implements EdgeVisitor {
       return;
     }
     if (known && known.incarnation > told.incarnation) return this.ops.replaced(ref, known.incarnation);
-    const fresh = new Guest(ref, told, this.link, this.ops, shards);
+    const fresh = new RemoteSession(ref, told, this.link, this.ops, shards);
     this.guests.set(ref, fresh);
     sessions.relay(fresh);
   }
@@ -114,7 +114,7 @@ export class RemoteEdge implements EdgeVisitor {
       const spec = { sink: guest, number, agent, listener, window, maxWindow, attachedAt, types, taskIds };
       const seat = seatOf(mailbox, shard, spec);
       guest.seats.set(number, seat);
-      place(seat, owner);
+      bind(seat, owner);
     }
     this.ops.attached(ref, number);
   }
@@ -214,7 +214,7 @@ export class RemoteEdge implements EdgeVisitor {
   // ── Details ──────────────────────────────────────────────────────────────────────────────────
 
   /** The session to which the edge has given this number, unless a later incarnation is known. */
-  private guest(ref: number): Guest | undefined {
+  private guest(ref: number): RemoteSession | undefined {
     const guest = this.guests.get(ref);
     return guest?.connected === true ? guest : undefined;
   }
@@ -223,7 +223,7 @@ export class RemoteEdge implements EdgeVisitor {
    * Removes a session that the edge no longer has. Returns the guest, unless another edge has reported the session
    * since.
    */
-  private dismiss(ref: number): Guest | undefined {
+  private dismiss(ref: number): RemoteSession | undefined {
     const guest = this.guests.get(ref);
     this.guests.delete(ref);
     guest?.leave();

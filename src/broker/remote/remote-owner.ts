@@ -10,18 +10,18 @@ import { SUSPECT_SLOT } from '../../wire/native/lease.ts';
 import type { OwnerVisitor } from '../../wire/peer/owner-ops.ts';
 import { OwnerOpsReader } from '../../wire/peer/owner-ops.ts';
 import type { PendingSettlement, PendingSettlements, Settler } from './pending-settlements.ts';
-import type { Relayed } from './relayed-session.ts';
-import type { Seat } from '../sessions/binding.ts';
+import type { RelayedSession } from './relayed-session.ts';
+import type { Binding } from '../sessions/binding.ts';
 
 /** Receives what owners on other brokers say. */
 export interface Hearer {
   readonly settlements: PendingSettlements;
   /** The session that has this number on links. */
-  relayedAs(ref: number): Relayed | undefined;
+  relayedAs(ref: number): RelayedSession | undefined;
   /** An owner knows this incarnation of the session, and has forgotten what it was told about the one here. */
-  replaced(relayed: Relayed, incarnation: number): void;
+  replaced(relayed: RelayedSession, incarnation: number): void;
   /** Whether the session may get this suspect now. If not, its owner gets it back. */
-  tryOut(relayed: Relayed, lease: LeaseName): boolean;
+  tryOut(relayed: RelayedSession, lease: LeaseName): boolean;
 }
 
 /**
@@ -34,7 +34,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   /** Shards about which it was told everything, with their epochs at that time. */
   readonly shards = new Map<number, Epoch>();
   private readonly hearer: Hearer;
-  private readonly sessions = new Set<Relayed>();
+  private readonly sessions = new Set<RelayedSession>();
   private readonly reader = new OwnerOpsReader();
 
   constructor(link: Link, hearer: Hearer) {
@@ -46,12 +46,12 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   // ── What it is told ──────────────────────────────────────────────────────────────────────────
 
   /** Whether it was told about the session. */
-  knows(relayed: Relayed): boolean {
+  knows(relayed: RelayedSession): boolean {
     return this.sessions.has(relayed);
   }
 
   /** Tells it about the session, if it does not know it yet. */
-  introduce(relayed: Relayed): void {
+  introduce(relayed: RelayedSession): void {
     if (this.sessions.has(relayed)) return;
     this.sessions.add(relayed);
     this.describe(relayed);
@@ -59,11 +59,11 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   }
 
   /** Tells it the id and the current incarnation of the session. */
-  describe({ ref, session: { session: id, incarnation, client } }: Relayed): void {
+  describe({ ref, session: { session: id, incarnation, client } }: RelayedSession): void {
     this.ops.session(ref, { id, incarnation, client });
   }
 
-  attach(relayed: Relayed, { spec, mailbox, shard, window }: Seat): void {
+  attach(relayed: RelayedSession, { spec, mailbox, shard, window }: Binding): void {
     const { number, agent, listener, maxWindow, attachedAt } = spec;
     const types = [...spec.types];
     const taskIds = [...spec.taskIds];
@@ -74,7 +74,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   }
 
   /** Says what the session holds in the shard. What the owner delivers before it has answered this call is void. */
-  reconcile(relayed: Relayed, shard: number, call: number): void {
+  reconcile(relayed: RelayedSession, shard: number, call: number): void {
     this.introduce(relayed);
     relayed.leases.fence(shard, call);
     this.ops.reconcile(relayed.ref, shard, call, relayed.leases.with(shard));
@@ -86,13 +86,13 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   }
 
   /** The session will not come back. `counts`: it was lost. This owner may never have heard of it. */
-  gone(relayed: Relayed, counts: boolean): void {
+  gone(relayed: RelayedSession, counts: boolean): void {
     if (!this.sessions.delete(relayed)) this.describe(relayed);
     this.ops.gone(relayed.ref, counts);
   }
 
   /** The session no longer belongs to this broker. */
-  moved(relayed: Relayed): void {
+  moved(relayed: RelayedSession): void {
     this.sessions.delete(relayed);
     this.ops.moved(relayed.ref);
   }

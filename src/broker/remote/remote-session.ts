@@ -6,25 +6,25 @@ import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import type { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { Consumer, Progress } from '../owner/consumer.ts';
-import type { Seat } from '../sessions/binding.ts';
-import { resume, vacate } from '../sessions/binding.ts';
+import type { Binding } from '../sessions/binding.ts';
+import { resume, unbind } from '../sessions/binding.ts';
 import type { RegisteredSession } from '../sessions/registry.ts';
-import type { Shards } from '../shard-manager.ts';
+import type { ShardManager } from '../shard-manager.ts';
 
 /** How many copies may be on their way to a listener. They are lost if its client goes. */
 const COPIES = 100;
 
 /** A session whose client is connected to another broker, as the owners here see it. */
-export class Guest implements RegisteredSession {
+export class RemoteSession implements RegisteredSession {
   readonly session: string;
   readonly client: string;
   incarnation: number;
-  readonly seats = new Map<number, Seat>();
+  readonly seats = new Map<number, Binding>();
   /** Its number on the link. */
   private readonly ref: number;
   private readonly link: Link;
   private readonly ops: OwnerOps;
-  private readonly shards: Shards;
+  private readonly shards: ShardManager;
   private readonly starving = new Set<number>();
   /** Copies on their way, by attachment. */
   private readonly copies = new Map<number, number>();
@@ -36,7 +36,7 @@ export class Guest implements RegisteredSession {
     { id, client, incarnation }: RelayedSession,
     link: Link,
     ops: OwnerOps,
-    shards: Shards,
+    shards: ShardManager,
   ) {
     this.ref = ref;
     this.link = link;
@@ -128,8 +128,8 @@ export class Guest implements RegisteredSession {
     for (const seat of this.seats.values()) this.unseat(seat);
   }
 
-  unseat(seat: Seat): void {
+  unseat(seat: Binding): void {
     this.seats.delete(seat.spec.number);
-    vacate(seat, this.shards.owner(seat.shard));
+    unbind(seat, this.shards.owner(seat.shard));
   }
 }

@@ -1,6 +1,6 @@
 import type { Epoch } from '../../core/shard/state.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
-import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 
 /** Number of answered settlements that are remembered. There are never as many whose answers are on their way. */
 const ANSWERED = 10_000;
@@ -15,10 +15,10 @@ export interface Taken {
 }
 
 /** The settlements that owners here have accepted from an edge, by call. It repeats those whose answers were lost. */
-export class TakenSettlements {
+export class SettlementDedup {
   /** Those that the log does not have yet. There can be any number while it does not answer. */
   private readonly open = new ChurnMap<number, Taken>();
-  private readonly answered = new RecentKeys<Taken>(ANSWERED);
+  private readonly answered = new BoundedCache<Taken>(ANSWERED);
 
   get(call: number): Taken | undefined {
     return this.open.get(call) ?? this.answered.get(call);

@@ -14,7 +14,7 @@ interface Waiting {
  * Delays the deliveries of a shard that was just taken until every edge has said which tasks its sessions hold. If the
  * former owner died, the log does not have its last leases.
  */
-export class Barrier {
+export class TakeoverBarrier {
   private readonly clock: Clock;
   private readonly waiting = new Map<number, Waiting>();
 

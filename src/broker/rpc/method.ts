@@ -10,7 +10,7 @@ export interface Codec<T> {
 }
 
 /** A kind of question that brokers ask each other. */
-export interface Question<Request, Response> {
+export interface RpcMethod<Request, Response> {
   /** Must be the same on all brokers. */
   readonly name: string;
   readonly request: Codec<Request>;
@@ -62,21 +62,21 @@ export const text: Codec<string> = {
 export const nothing: Codec<undefined> = { write: () => Buffer.alloc(0), read: () => undefined };
 
 /** The question that corresponds to a method of a service, with the same messages. */
-export function questionOf<I extends DescMessage, O extends DescMessage>(method: {
+export function rpcMethodOf<I extends DescMessage, O extends DescMessage>(method: {
   readonly name: string;
   readonly input: I;
   readonly output: O;
-}): Question<MessageShape<I>, MessageShape<O>> {
+}): RpcMethod<MessageShape<I>, MessageShape<O>> {
   const { name, input, output } = method;
   return { name, request: message(input), response: message(output) };
 }
 
-/** Like {@link questionOf}, but about one namespace. */
-export function scopedQuestionOf<I extends DescMessage, O extends DescMessage>(method: {
+/** Like {@link rpcMethodOf}, but about one namespace. */
+export function scopedRpcMethodOf<I extends DescMessage, O extends DescMessage>(method: {
   readonly name: string;
   readonly input: I;
   readonly output: O;
-}): Question<Scoped<MessageShape<I>>, MessageShape<O>> {
-  const question = questionOf(method);
+}): RpcMethod<Scoped<MessageShape<I>>, MessageShape<O>> {
+  const question = rpcMethodOf(method);
   return { ...question, request: scoped(question.request) };
 }

@@ -4,11 +4,11 @@ import type { Clock } from '../../std/clock.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { SpanReader } from '../../wire/codec/bounded-reader.ts';
+import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import type { Progress } from '../owner/consumer.ts';
 import type { Codec } from './method.ts';
 import { nothing, text } from './method.ts';
-import type { BrokersQuestion, Router } from './router.ts';
+import type { BrokerRpc, Router } from './router.ts';
 
 /** The approximate maximum size of a batch, in bytes. */
 const BATCH_BYTES = 1024 * 1024;
@@ -55,11 +55,11 @@ interface Route {
  * Sends progress to other brokers: to those where somebody listens, or where the publisher may be. Best effort: while
  * one batch is on its way to a broker, the next one gathers, with only the latest progress of each task.
  */
-export class ProgressPost {
+export class ProgressRelay {
   private readonly cluster: Cluster;
   private readonly clock: Clock;
-  private readonly question: BrokersQuestion<readonly Buffer[], boolean>;
-  private readonly announcement: BrokersQuestion<string, undefined>;
+  private readonly question: BrokerRpc<readonly Buffer[], boolean>;
+  private readonly announcement: BrokerRpc<string, undefined>;
   private readonly routes = new Map<string, Route>();
   private readonly deafUntil = new Map<string, number>();
 
@@ -160,7 +160,7 @@ function writePosted({ origin, audience, progress }: Posted): Buffer {
 }
 
 function readPosted(entry: Buffer): Posted {
-  const reader = new SpanReader('progress from another broker');
+  const reader = new BoundedReader('progress from another broker');
   reader.open(entry, 0, entry.length);
   const audience = AUDIENCES[reader.u8()] ?? 'listeners';
   const origin = reader.longText();
@@ -178,7 +178,7 @@ const batch: Codec<readonly Buffer[]> = {
     return writer.take();
   },
   read(bytes) {
-    const reader = new SpanReader('progress from another broker');
+    const reader = new BoundedReader('progress from another broker');
     reader.open(bytes, 0, bytes.length);
     const entries: Buffer[] = [];
     while (!reader.done) {

@@ -5,8 +5,8 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { readShardQuestion, writeShardQuestion } from '../../wire/peer/shard-rpc.ts';
 import type { Done } from '../../std/done.ts';
-import type { Question } from './method.ts';
-import { deserted, unserved } from './unavailable.ts';
+import type { RpcMethod } from './method.ts';
+import { poolsWithoutBrokers, unserved } from './unavailable.ts';
 
 /** How often to check whether a question can go on, in milliseconds. */
 const TICK_MS = 50;
@@ -31,14 +31,14 @@ export interface RouterOptions {
 }
 
 /** Answers a question about shards that this broker serves. `done` is called once. */
-export type ShardAnswerer<Request, Response> = (
+export type ShardRpcHandler<Request, Response> = (
   request: Request,
   shards: readonly number[],
   done: Done<Response>,
 ) => void;
 
 /** A question about shards, for the brokers that serve them. */
-export interface ShardQuestion<Request, Response> {
+export interface ShardRpc<Request, Response> {
   /** Asks the broker that serves the shard. `done` is called once, perhaps at once. */
   ofShard(shard: number, request: Request, done: Done<Response>): void;
   /**
@@ -59,19 +59,19 @@ export interface Served<Response> {
 }
 
 /** The answer of one broker, or the error if it did not answer. */
-export interface BrokerAnswer<Response> {
+export interface BrokerResponse<Response> {
   readonly broker: string;
   readonly response: Response | undefined;
   readonly error: HubError | undefined;
 }
 
 /** A question for all brokers. */
-export interface BrokersQuestion<Request, Response> {
+export interface BrokerRpc<Request, Response> {
   /** Asks every live broker, including this one. Brokers that die meanwhile are left out of the answers. */
   ofEach(
     request: Request,
     timeoutMs: number,
-    done: (answers: readonly BrokerAnswer<Response>[]) => void,
+    done: (answers: readonly BrokerResponse<Response>[]) => void,
   ): void;
   /** Asks one broker, which may be this one. */
   of(broker: string, request: Request, timeoutMs: number, done: Done<Response>): void;
@@ -105,14 +105,14 @@ export class Router {
    * Defines a question about shards, and how this broker answers it. If it is `repeatable`, it is asked again when it
    * is unclear whether it was answered. Otherwise, that is an error.
    */
-  aboutShards<Request, Response>(
-    question: Question<Request, Response>,
-    repeatable: boolean,
-    answerer: ShardAnswerer<Request, Response>,
-  ): ShardQuestion<Request, Response> {
+  defineShardRpc<Request, Response>(
+    question: RpcMethod<Request, Response>,
+    idempotent: boolean,
+    answerer: ShardRpcHandler<Request, Response>,
+  ): ShardRpc<Request, Response> {
     const { peers, shards, cluster } = this.options;
     const here = (request: Request, some: readonly number[], done: Done<Answered<Response>>): void =>
-      new Answering(this, repeatable).run(request, some, answerer, done);
+      new Answering(this, idempotent).run(request, some, answerer, done);
     peers?.answer(question.name, (bytes, answer) => {
       answering(answer, () => {
         const { shards: some, body } = readShardQuestion(bytes);
@@ -129,7 +129,8 @@ export class Router {
       request: Request,
       done: Done<readonly Response[]>,
       enough: (response: Response) => boolean = () => false,
-    ): void => new Round({ router: this, question, repeatable, here, request, done, enough }).begin(some);
+    ): void =>
+      new ScatterGather({ router: this, question, idempotent, here, request, done, enough }).begin(some);
     return {
       ofShard: (shard, request, done) =>
         ask([shard], request, (error, responses) => {
@@ -141,13 +142,13 @@ export class Router {
         ask(Array.from({ length: shards.count }).keys(), request, done, enough),
       ofServed: (request, done) => {
         const look = (): void => {
-          const missing = deserted(cluster);
+          const missing = poolsWithoutBrokers(cluster);
           const some = Array.from({ length: shards.count }, (_, shard) => shard);
           const served = some.filter((shard) => poolOf(missing, shard) === undefined);
           ask(served, request, (error, answers) => {
             if (!error) done(undefined, { answers, missingPools: missing.map(({ name }) => name) });
             // A pool may have lost its last broker meanwhile.
-            else if (deserted(cluster).length > missing.length) look();
+            else if (poolsWithoutBrokers(cluster).length > missing.length) look();
             else done(error, undefined);
           });
         };
@@ -158,9 +159,9 @@ export class Router {
 
   /** Defines a question that every broker answers for itself. */
   toBrokers<Request, Response>(
-    question: Question<Request, Response>,
+    question: RpcMethod<Request, Response>,
     answerer: (request: Request, done: Done<Response>) => void,
-  ): BrokersQuestion<Request, Response> {
+  ): BrokerRpc<Request, Response> {
     const { peers, cluster } = this.options;
     const here = (request: Request, done: Done<Response>): void => {
       try {
@@ -188,7 +189,7 @@ export class Router {
     return {
       of,
       ofEach: (request, timeoutMs, done) => {
-        const poll = new Poll(this, done);
+        const poll = new Broadcast(this, done);
         poll.begin(
           cluster.members().map(({ id }) => id),
           (broker, answered) => of(broker, request, timeoutMs, answered),
@@ -226,22 +227,22 @@ export class Router {
 /** An answer of this broker for some shards. It only counts if this broker serves them all the time. */
 class Answering implements Waiting {
   private readonly router: Router;
-  private readonly repeatable: boolean;
+  private readonly idempotent: boolean;
   private served: (readonly [shard: number, owner: object])[] = [];
   private lost = (): void => {};
 
-  constructor(router: Router, repeatable: boolean) {
+  constructor(router: Router, idempotent: boolean) {
     this.router = router;
-    this.repeatable = repeatable;
+    this.idempotent = idempotent;
   }
 
   run<Request, Response>(
     request: Request,
     shards: readonly number[],
-    answerer: ShardAnswerer<Request, Response>,
+    answerer: ShardRpcHandler<Request, Response>,
     done: Done<Answered<Response>>,
   ): void {
-    const { router, repeatable } = this;
+    const { router, idempotent } = this;
     const { shards: here, peers } = router.options;
     const nothing = { covered: [], response: undefined };
     this.served = shards.flatMap((shard) => {
@@ -259,14 +260,14 @@ class Answering implements Waiting {
     };
     this.lost = () => {
       if (!close()) return;
-      if (repeatable) done(undefined, nothing);
+      if (idempotent) done(undefined, nothing);
       else done(undecided(`shard ${covered[0]} was taken over meanwhile`), undefined);
     };
     try {
       answerer(request, covered, (error, response) => {
         if (!close()) return;
         if (error) done(error, undefined);
-        else if (repeatable && !this.serves()) done(undefined, nothing);
+        else if (idempotent && !this.serves()) done(undefined, nothing);
         else done(undefined, { covered, response });
       });
     } catch (error) {
@@ -287,8 +288,8 @@ class Answering implements Waiting {
 
 interface RoundOptions<Request, Response> {
   readonly router: Router;
-  readonly question: Question<Request, Response>;
-  readonly repeatable: boolean;
+  readonly question: RpcMethod<Request, Response>;
+  readonly idempotent: boolean;
   readonly here: (request: Request, shards: readonly number[], done: Done<Answered<Response>>) => void;
   readonly request: Request;
   readonly done: Done<readonly Response[]>;
@@ -296,7 +297,7 @@ interface RoundOptions<Request, Response> {
 }
 
 /** A question on its way to all brokers that serve the shards in question. */
-class Round<Request, Response> implements Waiting {
+class ScatterGather<Request, Response> implements Waiting {
   private readonly options: RoundOptions<Request, Response>;
   private readonly left = new Set<number>();
   /** Who was asked about which shards and has not answered. */
@@ -383,7 +384,7 @@ class Round<Request, Response> implements Waiting {
   }
 
   private failed(error: HubError): void {
-    if (error.code === 'unavailable' && this.options.repeatable) this.noteWaiting();
+    if (error.code === 'unavailable' && this.options.idempotent) this.noteWaiting();
     else this.end(error);
   }
 
@@ -411,14 +412,14 @@ class Round<Request, Response> implements Waiting {
 }
 
 /** A question on its way to all brokers. */
-class Poll<Response> implements Waiting {
+class Broadcast<Response> implements Waiting {
   private readonly router: Router;
-  private readonly done: (answers: readonly BrokerAnswer<Response>[]) => void;
-  private readonly answers: BrokerAnswer<Response>[] = [];
+  private readonly done: (answers: readonly BrokerResponse<Response>[]) => void;
+  private readonly answers: BrokerResponse<Response>[] = [];
   private readonly left = new Set<string>();
   private begun = false;
 
-  constructor(router: Router, done: (answers: readonly BrokerAnswer<Response>[]) => void) {
+  constructor(router: Router, done: (answers: readonly BrokerResponse<Response>[]) => void) {
     this.router = router;
     this.done = done;
   }

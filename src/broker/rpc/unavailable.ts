@@ -5,7 +5,7 @@ import { HubError } from '../../std/errors.ts';
 
 /** The error for a shard that nobody serves, as far as this broker can know. */
 export function unserved(shard: number, cluster: Cluster): HubError {
-  const pool = poolOf(deserted(cluster), shard);
+  const pool = poolOf(poolsWithoutBrokers(cluster), shard);
   if (pool) return new HubError('unavailable', withoutBroker(pool.name), { retryAfterMs: 1000 });
   const why =
     cluster.heardSince() === Infinity
@@ -15,7 +15,7 @@ export function unserved(shard: number, cluster: Cluster): HubError {
 }
 
 /** Pools without brokers, if no live broker serves their shards or is about to take them. */
-export function deserted(cluster: Cluster): Pools {
+export function poolsWithoutBrokers(cluster: Cluster): Pools {
   // Without a connection, this broker can't know.
   if (cluster.heardSince() === Infinity) return [];
   const staffed = new Set(cluster.members().map(({ pool }) => pool));

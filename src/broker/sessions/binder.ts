@@ -5,23 +5,29 @@ import { SettlementScan } from '../../wire/native/client-frame.ts';
 import { Lease } from '../../wire/native/lease.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { PendingSettlement } from '../remote/pending-settlements.ts';
-import type { Relay } from '../remote/relay-client.ts';
-import type { Seat } from './binding.ts';
-import { place, resize, resume, vacate } from './binding.ts';
-import type { EdgeSession, Sessions } from './registry.ts';
+import type { RelayClient } from '../remote/relay-client.ts';
+import type { Binding } from './binding.ts';
+import { bind, resize, resume, unbind } from './binding.ts';
+import type { LocalSession, SessionRegistry } from './registry.ts';
 import { settle } from '../owner/settlement.ts';
-import type { Shards } from '../shard-manager.ts';
-import type { Trials } from '../owner/poison-detector.ts';
+import type { ShardManager } from '../shard-manager.ts';
+import type { PoisonDetector } from '../owner/poison-detector.ts';
 
 /** Connects the sessions of this broker with the owners of their mailboxes, here or elsewhere. */
-export class Seating {
-  private readonly sessions: Sessions;
-  private readonly shards: Shards;
-  private readonly relay: Relay;
-  private readonly trials: Trials;
+export class Binder {
+  private readonly sessions: SessionRegistry;
+  private readonly shards: ShardManager;
+  private readonly relay: RelayClient;
+  private readonly trials: PoisonDetector;
   private readonly clock: Clock;
 
-  constructor(sessions: Sessions, shards: Shards, relay: Relay, trials: Trials, clock: Clock) {
+  constructor(
+    sessions: SessionRegistry,
+    shards: ShardManager,
+    relay: RelayClient,
+    trials: PoisonDetector,
+    clock: Clock,
+  ) {
     this.sessions = sessions;
     this.shards = shards;
     this.relay = relay;
@@ -32,27 +38,27 @@ export class Seating {
   // ── What sessions want ───────────────────────────────────────────────────────────────────────
 
   /** Attaches the session, and tells it when an owner serves the attachment. */
-  attach(seat: Seat, session: EdgeSession): void {
+  attach(seat: Binding, session: LocalSession): void {
     const owner = this.shards.owner(seat.shard);
     if (!owner) return this.relay.attach(seat, session);
-    place(seat, owner);
+    bind(seat, owner);
     session.attached(seat);
   }
 
   /** Removes an attachment. */
-  detach(seat: Seat, session: string): void {
+  detach(seat: Binding, session: string): void {
     const owner = this.shards.owner(seat.shard);
     if (!owner) return this.relay.detach(seat, session);
-    vacate(seat, owner);
+    unbind(seat, owner);
   }
 
   /** Call this when the client can take more. */
-  resume(seat: Seat): void {
+  resume(seat: Binding): void {
     resume(seat, this.shards.owner(seat.shard));
   }
 
   /** Call this when the client wants another window. */
-  resize(seat: Seat, session: string): void {
+  resize(seat: Binding, session: string): void {
     const owner = this.shards.owner(seat.shard);
     if (!owner) return this.relay.resize(seat, session);
     resize(seat, owner);
@@ -60,7 +66,7 @@ export class Seating {
 
   /** Has an owner on another broker settle a lease. `done` is called when one has. */
   settleElsewhere(
-    session: EdgeSession,
+    session: LocalSession,
     shard: number,
     bytes: Uint8Array,
     start: number,
@@ -77,7 +83,7 @@ export class Seating {
    * Returns the leases of an ended session to their mailboxes. `counts`: they count as attempts. `ours`: the session,
    * if it was one of this broker's clients.
    */
-  gone(session: string, counts: boolean, ours?: EdgeSession): void {
+  gone(session: string, counts: boolean, ours?: LocalSession): void {
     const killer = this.trials.end(session, this.clock.now());
     for (const owner of this.shards.owners) owner.sessionGone(session, counts, killer);
     this.relay.gone(session, counts, ours);
@@ -89,7 +95,7 @@ export class Seating {
   served(owner: Owner): void {
     this.relay.served(owner, this.sessions.values(), (settlement) => this.settleHere(owner, settlement));
     for (const [session, seat] of this.seatsIn(owner.shard)) {
-      place(seat, owner);
+      bind(seat, owner);
       session.attached(seat);
     }
   }
@@ -108,7 +114,7 @@ export class Seating {
     this.relay.left(shard);
   }
 
-  private *seatsIn(shard: number): Generator<[EdgeSession, Seat]> {
+  private *seatsIn(shard: number): Generator<[LocalSession, Binding]> {
     for (const session of this.sessions.values())
       for (const seat of session.seats()) if (seat.shard === shard) yield [session, seat];
   }

@@ -3,7 +3,7 @@ import type { Consumer, ConsumerSpec } from '../owner/consumer.ts';
 import type { Owner } from '../owner/owner.ts';
 
 /** An attachment, as its session knows it, whoever owns the mailbox. */
-export interface Seat {
+export interface Binding {
   readonly mailbox: string;
   readonly shard: number;
   readonly spec: ConsumerSpec;
@@ -21,12 +21,12 @@ export interface Seat {
 const NOBODY: readonly Consumer[] = [];
 
 /** A seat that no owner serves yet. */
-export function seatOf(mailbox: string, shard: number, spec: ConsumerSpec): Seat {
+export function seatOf(mailbox: string, shard: number, spec: ConsumerSpec): Binding {
   return { mailbox, shard, spec, window: spec.window, consumers: NOBODY, relayed: 0 };
 }
 
 /** Attaches the seat to an owner on this broker. */
-export function place(seat: Seat, owner: Owner): void {
+export function bind(seat: Binding, owner: Owner): void {
   const { mailbox } = seat;
   const spec = seat.window === seat.spec.window ? seat.spec : { ...seat.spec, window: seat.window };
   const hasLane = mailbox.startsWith('reply:') && !spec.listener;
@@ -37,18 +37,18 @@ export function place(seat: Seat, owner: Owner): void {
 }
 
 /** Detaches the seat from the owner on this broker that serves it, if there is one. */
-export function vacate(seat: Seat, owner: Owner | undefined): void {
+export function unbind(seat: Binding, owner: Owner | undefined): void {
   for (const consumer of seat.consumers) owner?.detach(consumer);
   seat.consumers = NOBODY;
 }
 
 /** Call this when its window has changed. */
-export function resize(seat: Seat, owner: Owner | undefined): void {
+export function resize(seat: Binding, owner: Owner | undefined): void {
   for (const consumer of seat.consumers) consumer.resize(seat.window);
   resume(seat, owner);
 }
 
 /** Call this when its session can take more. */
-export function resume(seat: Seat, owner: Owner | undefined): void {
+export function resume(seat: Binding, owner: Owner | undefined): void {
   for (const consumer of seat.consumers) owner?.resume(consumer);
 }

@@ -2,15 +2,15 @@ import { isIn, namespaceOf } from '../../core/namespace.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import type { Clock } from '../../std/clock.ts';
-import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Lease } from '../../wire/native/lease.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { addresseeOf, factsOf, originOf } from '../owner/task-fields.ts';
+import { addresseeOf, fieldsOf, originOf } from '../owner/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Progress } from '../owner/consumer.ts';
-import type { Posted, ProgressPost } from '../rpc/progress-relay.ts';
-import type { Sessions } from './registry.ts';
+import type { Posted, ProgressRelay } from '../rpc/progress-relay.ts';
+import type { SessionRegistry } from './registry.ts';
 
 /** Number of tasks whose latest progress is remembered, for those who look up a task. */
 const REMEMBERED = 10_000;
@@ -21,8 +21,8 @@ const REMEMBERED_BYTES = 32 * 1024 * 1024;
 export type ProgressListener = (progress: Progress) => void;
 
 /** Access to other brokers. */
-export interface Elsewhere {
-  readonly post: ProgressPost;
+export interface RemoteProgress {
+  readonly post: ProgressRelay;
   /** The broker that serves the mailbox, if one does. */
   readonly brokerOf: (mailbox: string) => string | undefined;
 }
@@ -31,17 +31,17 @@ export interface Elsewhere {
  * Passes progress on to whoever asked for the task: the session that published it, or if that is not connected, all
  * sessions of the requester. Best effort: only the latest progress of each task is kept, and only for a while.
  */
-export class ProgressDesk {
-  private readonly sessions: Sessions;
+export class ProgressFanout {
+  private readonly sessions: SessionRegistry;
   private readonly ownerOf: (mailbox: string) => Owner | undefined;
   private readonly clock: Clock;
   private readonly metrics: Metrics;
   private readonly listeners = new Map<string, Set<ProgressListener>>();
-  private readonly newest = new RecentKeys<Progress>(REMEMBERED, weightOf);
-  private elsewhere: Elsewhere | undefined;
+  private readonly newest = new BoundedCache<Progress>(REMEMBERED, weightOf);
+  private elsewhere: RemoteProgress | undefined;
 
   constructor(
-    sessions: Sessions,
+    sessions: SessionRegistry,
     ownerOf: (mailbox: string) => Owner | undefined,
     clock: Clock,
     metrics: Metrics,
@@ -53,14 +53,14 @@ export class ProgressDesk {
   }
 
   /** Also passes progress to other brokers from now on. */
-  join(elsewhere: Elsewhere): void {
+  join(elsewhere: RemoteProgress): void {
     this.elsewhere = elsewhere;
   }
 
   /** Passes on the report of a worker. Throws HubError if it does not hold the lease. */
   report(owner: Owner, lease: Lease, session: string, update: ProgressUpdate): void {
     const slot = owner.holders.held(lease, session);
-    const facts = factsOf(owner.state, slot);
+    const facts = fieldsOf(owner.state, slot);
     this.pass(
       {
         taskId: facts.id,

@@ -1,8 +1,8 @@
 import type { Counter, Labelled } from '../../obs/instruments.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
-import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import type { Sink } from '../owner/consumer.ts';
-import type { Seat } from './binding.ts';
+import type { Binding } from './binding.ts';
 
 /** Number of ended sessions that are remembered. */
 const ENDED = 100_000;
@@ -25,7 +25,7 @@ export interface RegisteredSession extends Sink {
 }
 
 /** A session whose client is connected to this broker, or was last. */
-export interface EdgeSession extends RegisteredSession {
+export interface LocalSession extends RegisteredSession {
   /** For people: where the client is. */
   readonly peer: string;
   /** Whether its protocol can't tell the client to go to another broker. */
@@ -39,17 +39,17 @@ export interface EdgeSession extends RegisteredSession {
   /** Unix milliseconds. */
   readonly startedAt: number;
   /** Its attachments. */
-  seats(): Iterable<Seat>;
+  seats(): Iterable<Binding>;
   /** Number of tasks that it has sent and received since the last call, by shard. There are gaps. */
   traffic(): readonly number[];
   /** The attachment with this number. */
-  seat(attachment: number): Seat | undefined;
+  seat(attachment: number): Binding | undefined;
   /** An owner serves the attachment now, here or elsewhere. This may be repeated. */
-  attached(seat: Seat): void;
+  attached(seat: Binding): void;
   /** Placement may have changed: attaches where the mailboxes live now. */
-  reseat(): void;
+  rebind(): void;
   /** Permissions have changed: lets go of what the client is no longer allowed to have. */
-  rejudge(): void;
+  reauthorize(): void;
   /** Asks the client to reconnect: at this address, or if it is '', elsewhere or later. */
   goAway(reason: string, deadlineMs: number, draining: boolean, address: string): void;
   /** Closes the connection if it seems to be dead. */
@@ -62,7 +62,7 @@ export interface EdgeSession extends RegisteredSession {
  * A session will not come back. `counts`: its leases count as attempts. `ours`: the session, if it was one of this
  * broker's clients.
  */
-type Gone = (session: string, counts: boolean, ours: EdgeSession | undefined) => void;
+type Gone = (session: string, counts: boolean, ours: LocalSession | undefined) => void;
 
 /** Counts sessions that were `opened`, `resumed`, `lost`, `expired` or `closed`. */
 type SessionEvents = Labelled<Counter>;
@@ -74,20 +74,20 @@ type SessionEvents = Labelled<Counter>;
  * A session that is not resumed within the grace period is given up: `gone` is called, and its tasks go to others. A
  * session that a log names, but that nobody has reported, counts as lost from then on.
  */
-export class Sessions {
+export class SessionRegistry {
   private readonly live = new Map<string, RegisteredSession>();
-  private readonly own = new Map<string, EdgeSession>();
+  private readonly own = new Map<string, LocalSession>();
   private readonly lost = new Map<string, Timer>();
   private readonly clock: Clock;
   private readonly graceMs: number;
   private readonly gone: Gone;
   /** Runs as long as unknown sessions may be from before the restart. */
-  private strangers: Timer | undefined;
+  private recoveryGrace: Timer | undefined;
   /**
    * The last incarnations of sessions that ended recently, because connections that their clients have given up may still
    * say hello. `GOODBYE`: the client will not come back.
    */
-  private readonly ended = new RecentKeys<number>(ENDED);
+  private readonly ended = new BoundedCache<number>(ENDED);
   private readonly shared: boolean;
   private readonly events: SessionEvents | undefined;
 
@@ -105,7 +105,7 @@ export class Sessions {
    * clock may be set meanwhile.
    */
   get strangersUntil(): number {
-    return this.strangers === undefined ? 0 : this.clock.now() + STRANGERS_MS;
+    return this.recoveryGrace === undefined ? 0 : this.clock.now() + STRANGERS_MS;
   }
 
   /** Number of sessions of this broker's clients. */
@@ -133,7 +133,7 @@ export class Sessions {
   }
 
   /** The sessions of this broker's clients. */
-  values(): IterableIterator<EdgeSession> {
+  values(): IterableIterator<LocalSession> {
     return this.own.values();
   }
 
@@ -147,7 +147,7 @@ export class Sessions {
   }
 
   /** The session, if it is one of this broker's clients. */
-  ours(id: string): EdgeSession | undefined {
+  ours(id: string): LocalSession | undefined {
     return this.own.get(id);
   }
 
@@ -158,7 +158,7 @@ export class Sessions {
   isAlive(id: string): boolean {
     if (this.live.has(id) || this.lost.has(id)) return true;
     if (this.ended.get(id) !== undefined) return false;
-    if (this.strangers !== undefined) return true;
+    if (this.recoveryGrace !== undefined) return true;
     if (this.shared) this.lose(id);
     return this.shared;
   }
@@ -185,12 +185,12 @@ export class Sessions {
       if (this.ended.get(id) === GOODBYE) this.gone(id, false, undefined);
       else if (!this.live.has(id)) this.lose(id);
     }
-    this.strangers?.cancel();
-    this.strangers = this.clock.after(this.graceMs, () => (this.strangers = undefined));
+    this.recoveryGrace?.cancel();
+    this.recoveryGrace = this.clock.after(this.graceMs, () => (this.recoveryGrace = undefined));
   }
 
   /** Registers a session whose client has connected to this broker. */
-  connect(session: EdgeSession): void {
+  connect(session: LocalSession): void {
     const { session: id } = session;
     this.events?.of(this.live.has(id) || this.lost.has(id) ? 'resumed' : 'opened').add();
     this.enter(session);
@@ -245,7 +245,7 @@ export class Sessions {
 
   /** Cancels all timers. */
   close(): void {
-    this.strangers?.cancel();
+    this.recoveryGrace?.cancel();
     for (const timer of this.lost.values()) timer.cancel();
     this.lost.clear();
   }

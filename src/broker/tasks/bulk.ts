@@ -4,7 +4,7 @@ import { Kind, State } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Broker } from '../broker.ts';
-import { factsOf } from '../owner/task-fields.ts';
+import { fieldsOf } from '../owner/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import { findTaskIn, scanTasks } from './views.ts';
 
@@ -12,7 +12,7 @@ import { findTaskIn, scanTasks } from './views.ts';
 const SLICE = 5000;
 
 /** Which tasks to change: those with these ids in the mailbox, or all if there are no ids. */
-export interface Sweep {
+export interface BulkOperation {
   readonly mailbox: string;
   readonly taskIds: readonly string[];
 }
@@ -25,7 +25,7 @@ export interface Sweep {
 export function purge(
   broker: Broker,
   clock: Clock,
-  { mailbox, taskIds }: Sweep,
+  { mailbox, taskIds }: BulkOperation,
   done: (count: number) => void,
 ): void {
   checkQualified(mailbox, 'mailbox');
@@ -39,7 +39,7 @@ export function purge(
 export function replay(
   broker: Broker,
   clock: Clock,
-  { mailbox, taskIds }: Sweep,
+  { mailbox, taskIds }: BulkOperation,
   done: (count: number) => void,
 ): void {
   if (mailbox.startsWith(deadMailbox(''))) {
@@ -48,7 +48,7 @@ export function replay(
     });
   }
   checkQualified(mailbox, 'mailbox');
-  sweep(broker, clock, deadMailbox(mailbox), taskIds, (owner, slot) => owner.endings.revive(slot), done);
+  sweep(broker, clock, deadMailbox(mailbox), taskIds, (owner, slot) => owner.endings.redrive(slot), done);
 }
 
 function sweep(
@@ -69,7 +69,7 @@ function sweep(
     const name = mailboxes.name(tasks.mailbox[slot]!);
     const here = name === mailbox || (name.startsWith(lanes) && mailbox.startsWith('reply:'));
     if (!here || tasks.state[slot] === State.leased) return true;
-    if (ids.size === 0 ? tasks.kind[slot] === Kind.schedule : !ids.has(factsOf(owner.state, slot).id))
+    if (ids.size === 0 ? tasks.kind[slot] === Kind.schedule : !ids.has(fieldsOf(owner.state, slot).id))
       return true;
     found.push({ slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
     return true;

@@ -3,18 +3,18 @@ import { checkQualified } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import {
-  Broker as BrokerService,
+  Broker as BrokerDescriptor,
   CancelTaskRequestSchema,
   CancelTaskResponseSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelTaskRequest, CancelTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { allToEnd } from '../owner/read-barrier.ts';
-import { Decided } from '../owner/uncommitted.ts';
+import { PendingTransition } from '../owner/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Done } from '../../std/done.ts';
-import { questionOf } from '../rpc/method.ts';
-import type { Router, ShardQuestion } from '../rpc/router.ts';
+import { rpcMethodOf } from '../rpc/method.ts';
+import type { Router, ShardRpc } from '../rpc/router.ts';
 import { cancelFound, findInLanes, isSent } from './views.ts';
 
 /** What brokers tell each other of a task that is on its way from one shard to another. No client is told this. */
@@ -36,13 +36,13 @@ export interface Placed {
 export class Cancellations {
   private readonly broker: Placed;
   private readonly clock: Clock;
-  private readonly question: ShardQuestion<CancelTaskRequest, CancelTaskResponse>;
+  private readonly question: ShardRpc<CancelTaskRequest, CancelTaskResponse>;
 
   constructor(router: Router, broker: Placed) {
     this.broker = broker;
     this.clock = router.options.clock;
-    this.question = router.aboutShards(
-      questionOf(BrokerService.method.cancelTask),
+    this.question = router.defineShardRpc(
+      rpcMethodOf(BrokerDescriptor.method.cancelTask),
       false,
       (request, shards, done) => {
         const owners = shards.map((shard) => broker.shards.owner(shard)!);
@@ -106,7 +106,7 @@ function cancelHere(
 ): void {
   const found = findInLanes(owners, mailbox, taskId);
   const isMoving = found
-    ? 'slot' in found && found.owner.decisions.decided[found.slot] === Decided.moving
+    ? 'slot' in found && found.owner.decisions.decided[found.slot] === PendingTransition.moving
     : isSent(owners, mailbox, taskId);
   if (isMoving) answer(MOVING);
   else cancelFound(found, reason, answer);

@@ -1,8 +1,8 @@
 import type { Clock } from '../../std/clock.ts';
-import type { CatchUp } from '../owner/read-barrier.ts';
+import type { ReadBarrier } from '../owner/read-barrier.ts';
 import type { Done } from '../../std/done.ts';
 import type { Codec } from '../rpc/method.ts';
-import type { Router, ShardQuestion } from '../rpc/router.ts';
+import type { Router, ShardRpc } from '../rpc/router.ts';
 
 /** Number of words in the hash of a task's id. */
 const WORDS = 4;
@@ -10,7 +10,7 @@ const WORDS = 4;
 /** An owner that can say whether it knows tasks. */
 export interface Knowing {
   knows(hash: Uint32Array): boolean;
-  readonly catchUp: Pick<CatchUp, 'toEnd'>;
+  readonly catchUp: Pick<ReadBarrier, 'toEnd'>;
 }
 
 interface Asked {
@@ -23,14 +23,14 @@ interface Asked {
  * sent together. This is only for tasks that are about to be refused, because an owner has to read to the end of its
  * log before it can say that it does not know one.
  */
-export class KnownTasks {
+export class DuplicateCheck {
   private readonly clock: Clock;
-  private readonly question: ShardQuestion<Uint32Array, readonly boolean[]>;
+  private readonly question: ShardRpc<Uint32Array, readonly boolean[]>;
   private readonly asked = new Map<number, Asked[]>();
 
   constructor(router: Router, owner: (shard: number) => Knowing | undefined) {
     this.clock = router.options.clock;
-    this.question = router.aboutShards(
+    this.question = router.defineShardRpc(
       { name: 'KnownTasks', request: words, response: flags },
       true,
       (hashes, [shard], done) => {

@@ -2,10 +2,10 @@ import type { StoredEntries } from '../../core/shard/recent-duplicates.ts';
 import { DuplicateStatus } from '../../core/shard/recent-duplicates.ts';
 import { orderOf } from '../../core/shard/task-table.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { SpanReader } from '../../wire/codec/bounded-reader.ts';
+import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
-import type { Router, ShardQuestion } from '../rpc/router.ts';
+import type { Router, ShardRpc } from '../rpc/router.ts';
 
 /** How long an acknowledgement waits for the owner's answer, in milliseconds. */
 const TIMEOUT_MS = 1000;
@@ -13,11 +13,11 @@ const TIMEOUT_MS = 1000;
 /** Asks the owner of a shard, on whichever broker it is, which entries of a record it dropped as duplicates. */
 export class DuplicateChecks {
   private readonly router: Router;
-  private readonly question: ShardQuestion<StoredEntries, readonly DuplicateStatus[]>;
+  private readonly question: ShardRpc<StoredEntries, readonly DuplicateStatus[]>;
 
   constructor(router: Router, ownerOf: (shard: number) => Owner | undefined) {
     this.router = router;
-    this.question = router.aboutShards(
+    this.question = router.defineShardRpc(
       { name: 'DuplicateChecks', request: storedEntries, response: statuses },
       true,
       ({ sequence, tag, indexes }, [shard], done) => {
@@ -66,7 +66,7 @@ const storedEntries: Codec<StoredEntries> = {
     return writer.take();
   },
   read(bytes) {
-    const reader = new SpanReader('a duplicate check from another broker');
+    const reader = new BoundedReader('a duplicate check from another broker');
     reader.open(bytes, 0, bytes.length);
     const sequence = reader.f64();
     const tag = reader.u32();

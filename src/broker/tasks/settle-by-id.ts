@@ -3,7 +3,7 @@ import { bareName, broadcastBeside, isIn } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Answer } from '../owner/transitions.ts';
-import { factsOf, originOf } from '../owner/task-fields.ts';
+import { fieldsOf, originOf } from '../owner/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Serving } from './views.ts';
 import { findTaskIn } from './views.ts';
@@ -71,7 +71,7 @@ export function answer(
   if (holders.isOver(slot)) return false;
   holders.abort(slot, `answered by ${by.executor}`);
   if (succeeded) endings.succeed(slot, by.executor, by.payload, now);
-  else endings.giveUp(slot, 'rejected', error, now, by);
+  else endings.deadLetter(slot, 'rejected', error, now, by);
   return true;
 }
 
@@ -107,7 +107,7 @@ export function requesterOf(asked: Asked): Requester | undefined {
   }
   if (asked.state === 'ended') return undefined;
   const { owner, slot } = asked;
-  const { requester, type } = factsOf(owner.state, slot);
+  const { requester, type } = fieldsOf(owner.state, slot);
   const { tasks, mailboxes } = owner.state;
   return { requester, origin: originOf(owner.state, slot), to: mailboxes.name(tasks.mailbox[slot]!), type };
 }

@@ -1,8 +1,8 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary } from '@bufbuild/protobuf';
-import { lane, laneOf, MAX_SPREAD } from '../../core/placement/rules.ts';
-import { capabilityMailbox, home, livingMailbox } from '../../core/mailbox-name.ts';
-import type { Death, ShardState } from '../../core/shard/state.ts';
+import { partition, laneOf, MAX_SPREAD } from '../../core/placement/rules.ts';
+import { capabilityMailbox, routingKey, sourceMailbox } from '../../core/mailbox-name.ts';
+import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
@@ -18,11 +18,11 @@ import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry
 import { readFailure } from '../../wire/records/failure-text.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { endedState } from '../../wire/native/task-state.ts';
-import { addresseeOf, factsOf } from '../owner/task-fields.ts';
+import { addresseeOf, fieldsOf } from '../owner/task-fields.ts';
 import { causeOf } from './wait-reason.ts';
-import { Decided } from '../owner/uncommitted.ts';
+import { PendingTransition } from '../owner/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
-import type { ProgressDesk } from '../sessions/progress.ts';
+import type { ProgressFanout } from '../sessions/progress.ts';
 
 /** A task, as the API shows it. */
 export type TaskView = MessageInitShape<typeof TaskViewSchema>;
@@ -39,7 +39,7 @@ export interface Searched {
 
 /** What is known about tasks outside their shard. */
 export interface Beside {
-  readonly progress: Pick<ProgressDesk, 'of'>;
+  readonly progress: Pick<ProgressFanout, 'of'>;
 }
 
 /** Number of slots that a search looks at before others have their turn. */
@@ -64,7 +64,7 @@ export function findTaskIn(owners: readonly Owner[], mailbox: string, id: string
   checkQualified(mailbox, 'mailbox');
   const hash = new Uint32Array(4);
   // All shards of a cluster have the same key.
-  if (owners[0]) taskHash(owners[0].idKey, livingMailbox(mailbox), id, hash);
+  if (owners[0]) taskHash(owners[0].idKey, sourceMailbox(mailbox), id, hash);
   let ended: Found | undefined;
   for (const owner of owners) {
     const { slot, outcome } = lookUp(owner.state, hash);
@@ -84,12 +84,12 @@ export function findInLanes(owners: readonly Owner[], mailbox: string, id: strin
   let ended = findTaskIn(owners, mailbox, id);
   const whole = wholeOf(mailbox);
   if ((ended && 'slot' in ended) || !whole.startsWith(CAPABILITY)) return ended;
-  const lanes = Array.from({ length: MAX_SPREAD }, (_, number) => lane(whole, MAX_SPREAD, number));
+  const lanes = Array.from({ length: MAX_SPREAD }, (_, number) => partition(whole, MAX_SPREAD, number));
   for (const name of [whole, ...lanes]) {
     const found = findTaskIn(owners, name, id);
     if (!found || !('slot' in found)) ended ??= found;
     // A publisher may have used the name of a lane.
-    else if (factsOf(found.owner.state, found.slot).to === whole) return found;
+    else if (fieldsOf(found.owner.state, found.slot).to === whole) return found;
   }
   return ended;
 }
@@ -101,7 +101,7 @@ export function isSent(owners: readonly Owner[], mailbox: string, id: string): b
   return owners.some(({ state, idKey }) =>
     state.outbox.has((parcel) => {
       if (wholeOf(parcel.mailbox) !== whole) return false;
-      taskHash(idKey, home(parcel.mailbox), id, hash);
+      taskHash(idKey, routingKey(parcel.mailbox), id, hash);
       return entryHash(parcel.entry, 0).every((word, index) => word === hash[index]);
     }),
   );
@@ -109,7 +109,7 @@ export function isSent(owners: readonly Owner[], mailbox: string, id: string): b
 
 /** The mailbox that this one is a part of, if its capability is split, or belongs to. */
 function wholeOf(mailbox: string): string {
-  const of = home(mailbox);
+  const of = routingKey(mailbox);
   return laneOf(of)?.base ?? of;
 }
 
@@ -151,7 +151,7 @@ export function searchTasks(
       const { tasks, mailboxes } = owner.state;
       const { kind } = tasks;
       if (kind[slot] !== Kind.task && kind[slot] !== Kind.schedule) return true;
-      if (factsOf(owner.state, slot).id !== id) return true;
+      if (fieldsOf(owner.state, slot).id !== id) return true;
       if (!fits(mailboxes.name(tasks.mailbox[slot]!))) return true;
       results.push({ owner, slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
       return results.length < most;
@@ -223,12 +223,12 @@ export function resultOf(found: Found): Result | undefined {
   if (!('slot' in found)) return found.kept === undefined ? undefined : keptResult(state, found.kept);
   const death = state.deaths.get(found.slot);
   if (death === undefined) return undefined;
-  const { id, type, requester, contextId } = factsOf(state, found.slot);
+  const { id, type, requester, contextId } = fieldsOf(state, found.slot);
   const { error, executor } = readFailure(death.error);
   const isLate = death.reason === 'deadline' || death.reason === 'retention';
   return create(ResultSchema, {
     taskId: id,
-    to: livingMailbox(addresseeOf(state, found.slot)),
+    to: sourceMailbox(addresseeOf(state, found.slot)),
     type,
     requester,
     contextId,
@@ -250,7 +250,7 @@ export function viewSlot(broker: Beside, owner: Owner, slot: number, now: number
   const { tasks } = state;
   const bytes = state.batches.bytes(tasks.batch[slot]!);
   const body = entryBody(bytes, tasks.offset[slot]!);
-  const facts = factsOf(owner.state, slot);
+  const facts = fieldsOf(owner.state, slot);
   const name = state.mailboxes.name(tasks.mailbox[slot]!);
   const isKept = state.isKept(slot);
   const death = isKept ? undefined : state.deaths.get(slot);
@@ -260,7 +260,7 @@ export function viewSlot(broker: Beside, owner: Owner, slot: number, now: number
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
   return {
     id: facts.id,
-    mailbox: isKept ? livingMailbox(name) : name,
+    mailbox: isKept ? sourceMailbox(name) : name,
     state: taskState,
     ...(waits ? { waitsFor: causeOf(owner, slot, now) } : {}),
     type: facts.type,
@@ -287,7 +287,7 @@ function viewDeath({
   reason,
   error: text,
   at,
-}: Death): Pick<ViewMessage, 'deadReason' | 'deadError' | 'deadStack' | 'executor' | 'deadAtMs'> {
+}: DeadLetterInfo): Pick<ViewMessage, 'deadReason' | 'deadError' | 'deadStack' | 'executor' | 'deadAtMs'> {
   const { error, executor, stack } = readFailure(text);
   return { deadReason: reason, deadError: error, deadStack: stack, executor, deadAtMs: milliseconds(at) };
 }
@@ -297,7 +297,7 @@ export function stateOf(owner: Owner, slot: number, now: number): TaskState {
   const { tasks } = owner.state;
   if (owner.state.isKept(slot)) return endedState(keptResult(owner.state, slot).outcome);
   if (tasks.state[slot] === State.dead) return TaskState.DEAD;
-  if (tasks.state[slot] === State.leased || owner.decisions.decided[slot] === Decided.leasing)
+  if (tasks.state[slot] === State.leased || owner.decisions.decided[slot] === PendingTransition.leasing)
     return TaskState.RUNNING;
   return tasks.notBefore[slot]! > now && !owner.ready.has(slot) ? TaskState.DELAYED : TaskState.QUEUED;
 }

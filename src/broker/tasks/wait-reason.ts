@@ -5,7 +5,7 @@ import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { addresseeOf } from '../owner/task-fields.ts';
-import { Decided } from '../owner/uncommitted.ts';
+import { PendingTransition } from '../owner/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
 
 /** What a task is waiting for, as the API shows it. */
@@ -20,7 +20,7 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
   const { tasks, types } = state;
   if (tasks.state[slot] === State.dead) return undefined;
   const mailbox = addresseeOf(owner.state, slot);
-  if (decisions.decided[slot]! >= Decided.ending) return { cause: WaitCause.ENDING, mailbox };
+  if (decisions.decided[slot]! >= PendingTransition.ending) return { cause: WaitCause.ENDING, mailbox };
   const error = endings.failureOf(slot);
   if (holders.isHeld(slot)) {
     return {

@@ -3,7 +3,7 @@ import type { AddressInfo, Server, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 
 /** A proxy to a broker, on loopback, that breaks connections on demand. */
-export class Breaker {
+export class FaultProxy {
   private readonly server: Server;
   private readonly pairs: (readonly [Socket, Socket])[] = [];
   private turn = 0;
@@ -11,8 +11,8 @@ export class Breaker {
   broken = 0;
 
   /** Starts forwarding to a host and port. */
-  static async start(host: string, port: number): Promise<Breaker> {
-    const breaker = new Breaker(host, port);
+  static async start(host: string, port: number): Promise<FaultProxy> {
+    const breaker = new FaultProxy(host, port);
     breaker.server.listen(0, '127.0.0.1');
     await once(breaker.server, 'listening');
     return breaker;

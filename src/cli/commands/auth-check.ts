@@ -8,8 +8,8 @@ import { HubError } from '../../std/errors.ts';
 import type { Grant } from '../../auth/policy/policy.ts';
 import { GRANTS } from '../../auth/policy/policy.ts';
 import type { Principal, Source } from '../../auth/policy/principal.ts';
-import type { Act } from '../../auth/policy/permissions.ts';
-import { Rights } from '../../auth/policy/permissions.ts';
+import type { Action } from '../../auth/policy/permissions.ts';
+import { Permissions } from '../../auth/policy/permissions.ts';
 import type { Cli } from '../cli.ts';
 import { BadOutcome } from '../failure.ts';
 import { examples, several, withChoices } from '../options.ts';
@@ -52,9 +52,11 @@ export function addAuthCheck(auth: Command, cli: Cli): void {
       const path = flags.policy ?? cli.load(command, {}, ['auth.policyFile']).config.auth.policyFile;
       const policy = path === undefined ? undefined : readPolicy(readText(path, `the policy ${path}`), path);
       if (does !== 'admin') checkMailbox(to, 'object');
-      const act: Act =
-        does === 'publish' ? { does, to, type: flags.type, requester: flags.requester } : { does, to };
-      const { allowed, rule, why } = Rights.of(principalOf(flags), policy).judge(act);
+      const act: Action =
+        does === 'publish'
+          ? { verb: does, resource: to, type: flags.type, requester: flags.requester }
+          : { verb: does, resource: to };
+      const { allowed, rule, why } = Permissions.of(principalOf(flags), policy).judge(act);
       const verdict = { allowed, rule, why };
       cli.output(command).item(verdict, { allowed: allowed ? 'yes' : 'no', why });
       if (!allowed) throw new BadOutcome('');

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { deadMailbox, livingMailbox } from '../../core/mailbox-name.ts';
+import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { Cli } from '../cli.ts';
 import { hintAtCapability } from '../suggestions.ts';
 import { examples, whole } from '../options.ts';
@@ -23,7 +23,7 @@ export function addDeadLs(dead: Command, cli: Cli): void {
     .action(async (mailbox: string | undefined, { limit }: { limit: number }) => {
       using broker = cli.caller(command);
       const query = {
-        mailbox: mailbox === undefined ? undefined : deadMailbox(livingMailbox(mailbox)),
+        mailbox: mailbox === undefined ? undefined : deadMailbox(sourceMailbox(mailbox)),
         states: ['dead'],
         pageSize: Math.min(limit + 1, 1000),
       } as const;

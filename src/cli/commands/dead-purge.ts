@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { deadMailbox, livingMailbox } from '../../core/mailbox-name.ts';
+import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
 import { purge, sweeps } from '../sweep.ts';
@@ -17,6 +17,6 @@ export function addDeadPurge(dead: Command, cli: Cli): void {
       ),
     );
   sweeps(command, cli, { what: 'dead letters', done: 'purged', states: ['dead'] }, (broker, mailbox, ids) =>
-    purge(broker, deadMailbox(livingMailbox(mailbox)), ids),
+    purge(broker, deadMailbox(sourceMailbox(mailbox)), ids),
   );
 }

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { livingMailbox } from '../../core/mailbox-name.ts';
+import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
@@ -22,7 +22,7 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     cli,
     { what: 'dead letters', done: 'replayed', states: ['dead'] },
     async (broker, mailbox, taskIds) =>
-      (await broker.call(Admin.method.replayDeadLetters, { mailbox: livingMailbox(mailbox), taskIds }))
+      (await broker.call(Admin.method.replayDeadLetters, { mailbox: sourceMailbox(mailbox), taskIds }))
         .replayed,
   );
 }

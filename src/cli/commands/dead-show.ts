@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { deadMailbox, livingMailbox } from '../../core/mailbox-name.ts';
+import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Cli } from '../cli.ts';
 import { examples } from '../options.ts';
@@ -18,7 +18,7 @@ export function addDeadShow(dead: Command, cli: Cli): void {
     .addHelpText('after', examples(['agenthub dead show planner order-17', 'one dead letter of the planner']))
     .action(async (mailbox: string, id: string) => {
       using broker = cli.caller(command);
-      const request = { taskId: id, mailbox: deadMailbox(livingMailbox(mailbox)), includeTask: true };
+      const request = { taskId: id, mailbox: deadMailbox(sourceMailbox(mailbox)), includeTask: true };
       const { info } = (await getTask(broker, request)) ?? {};
       if (info?.state !== 'dead') throw new HubError('not_found', `no dead letter ${id} of ${mailbox}`);
       cli.output(command).item(taskView(info), taskFacts(info, cli.clock.now()));

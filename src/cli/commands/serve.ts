@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import type { Config } from '../../config/schema.ts';
-import { withoutLogin } from '../../std/redact-url.ts';
+import { redactUrl } from '../../std/redact-url.ts';
 import type { HubError } from '../../std/errors.ts';
 import { tuneV8 } from '../../std/system.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
@@ -66,7 +66,7 @@ async function start(cli: Cli, config: Config, logger: Logger, threshold: LogThr
     return { ...workers, failed: new Promise(() => {}) };
   }
   tuneV8();
-  const { startEmbedded } = await import('../../server/server.ts');
+  const { startServer: startEmbedded } = await import('../../server/server.ts');
   const embedded = await startEmbedded(config, logger, threshold);
   const { id, log } = embedded.broker;
   return { ...embedded, id, durability: log.durability };
@@ -102,7 +102,7 @@ function welcome(
   const kept = {
     memory: 'in memory only: gone when this process ends',
     file: `${data.dir} (${durability})`,
-    jetstream: `${nats.streamPrefix}-… on NATS at ${withoutLogin(nats.servers.join(', '))} (${durability})`,
+    jetstream: `${nats.streamPrefix}-… on NATS at ${redactUrl(nats.servers.join(', '))} (${durability})`,
   }[data.log];
   const scheme = tls.certFile === undefined ? 'http' : 'https';
   return `AgentHub ${version} is ready.

@@ -6,12 +6,12 @@ import { Option } from 'commander';
 import { TaskFailedError } from '../../client/failures.ts';
 import type { Durability, Hub, Priority, TaskInput, TaskProgress, TaskResult } from '../../client/index.ts';
 import { DURABILITIES, PRIORITIES } from '../../client/messages.ts';
-import { within } from '../../client/timeout.ts';
+import { withTimeout } from '../../client/timeout.ts';
 import { HubError } from '../../std/errors.ts';
 import { systemRandom } from '../../std/system.ts';
 import type { Cli } from '../cli.ts';
 import { count } from '../format.ts';
-import { whatWasMeant } from '../suggestions.ts';
+import { suggestMailbox } from '../suggestions.ts';
 import { durationOption, examples, several, whole, withChoices } from '../options.ts';
 import { Progress } from '../progress.ts';
 import type { Output } from '../output.ts';
@@ -172,7 +172,7 @@ async function publish(
   output.item({ ...handle, duplicate }, { ...handle, duplicate: duplicateText(duplicate) });
   // Only for people: they may have mistyped, and can wait for the check.
   const { stderr } = cli.terminal;
-  const meant = stderr.isTTY ? await whatWasMeant(hub, mailbox) : '';
+  const meant = stderr.isTTY ? await suggestMailbox(hub, mailbox) : '';
   if (meant !== '') note(stderr, `Nobody works on ${mailbox}. ${meant}`);
 }
 
@@ -214,7 +214,7 @@ async function isIdInUse({ clock }: Cli, hub: Hub, { id, to: mailbox }: TaskInpu
   let isInUse = false;
   if (!id) return isInUse;
   const lookup = hub.getTask({ mailbox, id }).then((info) => (isInUse = info !== undefined));
-  await within(
+  await withTimeout(
     clock,
     LOOKUP_MS,
     lookup.catch(() => {}),

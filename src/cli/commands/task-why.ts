@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
 import type { TaskInfo } from '../../client/task-query.ts';
 import { CAUSES } from '../../client/task-query.ts';
-import { livingMailbox } from '../../core/mailbox-name.ts';
+import { sourceMailbox } from '../../core/mailbox-name.ts';
 import type { TaskWait } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../cli.ts';
 import { count, span, time } from '../format.ts';
-import { whatWasMeant } from '../suggestions.ts';
+import { suggestMailbox } from '../suggestions.ts';
 import { examples } from '../options.ts';
 import { getTask, noTask } from '../tasks.ts';
 import { taskFacts, taskView } from '../views.ts';
@@ -31,7 +31,7 @@ export function addTaskWhy(task: Command, cli: Cli): void {
       if (found === undefined) throw noTask('why', id, mailbox);
       const { info, wait } = found;
       const now = cli.clock.now();
-      const meant = await whatWasMeant(broker, info.mailbox);
+      const meant = await suggestMailbox(broker, info.mailbox);
       const why = [sentenceOf(info, wait, now), meant].filter(Boolean).join('. ');
       const view = { ...taskView(info), why, ...(wait ? { wait: waitView(wait) } : {}) };
       cli.output(command).item(view, { why, ...taskFacts(info, now), ...waitFacts(info, wait) });
@@ -124,7 +124,7 @@ function endOf(info: TaskInfo, now: number): string {
   switch (state) {
     case 'dead': {
       const error = deadError === '' ? '' : `: ${deadError}`;
-      const again = `agenthub dead replay ${livingMailbox(mailbox)} ${id}`;
+      const again = `agenthub dead replay ${sourceMailbox(mailbox)} ${id}`;
       return `the broker gave up on it ${span(now - deadAtMs)} ago, ${deadReason}${error}; to try again: ${again}`;
     }
     case 'succeeded':

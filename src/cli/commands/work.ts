@@ -6,7 +6,7 @@ import type { Cli } from '../cli.ts';
 import { count, span } from '../format.ts';
 import { durationOption, examples, whole } from '../options.ts';
 import { note } from '../output.ts';
-import { Person } from '../interactive-worker.ts';
+import { InteractiveWorker } from '../interactive-worker.ts';
 import { runCommand } from '../subprocess.ts';
 
 interface Flags {
@@ -65,7 +65,7 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   using interruption = terminal.untilInterrupted();
   const { promise: ended, resolve: end } = Promise.withResolvers<void>();
   interruption.signal.addEventListener('abort', () => end());
-  using person = exec === undefined ? new Person(terminal, end) : undefined;
+  using person = exec === undefined ? new InteractiveWorker(terminal, end) : undefined;
   await using hub = await cli.connect(command, agent);
   const running = new Set<Promise<unknown>>();
   let begun = 0;

@@ -1,5 +1,5 @@
 import type { JetStreamManager, StreamConfig, StreamInfo } from 'nats';
-import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 import { HubError } from '../../std/errors.ts';
 
@@ -38,7 +38,7 @@ export function bucketSubjects(prefix: string): string {
  * @param now Unix milliseconds. Revisions of a new bucket begin at the current time in seconds, and so above those of
  *   a deleted one: epochs are made of revisions, and must never decrease.
  * @param checkReplication is asked before the bucket is created or gets more replicas
- * @throws HubError `precondition` if the bucket belongs to something else, and the errors of {@link natsFault}.
+ * @throws HubError `precondition` if the bucket belongs to something else, and the errors of {@link fromNatsError}.
  */
 export async function openBucket(
   jsm: JetStreamManager,
@@ -63,7 +63,7 @@ export async function openBucket(
   try {
     await jsm.streams.update(name, { ...config, num_replicas: plan.replicas });
   } catch (error) {
-    throw natsFault(error, `upgrading the stream ${name}`);
+    throw fromNatsError(error, `upgrading the stream ${name}`);
   }
 }
 
@@ -72,7 +72,7 @@ async function find(jsm: JetStreamManager, name: string): Promise<StreamInfo | u
     return await jsm.streams.info(name);
   } catch (error) {
     if (apiCode(error) === API.noStream) return undefined;
-    throw natsFault(error, `looking for the stream ${name}`);
+    throw fromNatsError(error, `looking for the stream ${name}`);
   }
 }
 
@@ -106,6 +106,6 @@ async function make(jsm: JetStreamManager, plan: BucketPlan, now: number): Promi
         retryAfterMs: 1000,
       });
     }
-    throw natsFault(error, `making the stream ${name}`);
+    throw fromNatsError(error, `making the stream ${name}`);
   }
 }

@@ -2,7 +2,7 @@ import type { NatsConnection, Subscription } from 'nats';
 import { createInbox } from 'nats';
 import type { NatsAccess } from '../../nats/connection.ts';
 import { connectNats, watchConnection } from '../../nats/connection.ts';
-import { natsFault } from '../../nats/errors.ts';
+import { fromNatsError } from '../../nats/errors.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { Bus, Heard } from '../bus.ts';
@@ -45,7 +45,7 @@ export class NatsBus implements Bus {
       await nats.request(subject, undefined, { noMux: true, reply: subject, timeout: HEARD_MS });
     } catch (error) {
       await nats.close();
-      throw natsFault(error, `speaking to other brokers on ${options.prefix}.b.>`);
+      throw fromNatsError(error, `speaking to other brokers on ${options.prefix}.b.>`);
     }
     return new NatsBus(nats, options);
   }
@@ -67,7 +67,7 @@ export class NatsBus implements Bus {
     try {
       this.nats.publish(this.prefix + subject, bytes);
     } catch (error) {
-      this.complain(subject, natsFault(error, `publishing ${bytes.length} bytes to ${subject}`).message);
+      this.complain(subject, fromNatsError(error, `publishing ${bytes.length} bytes to ${subject}`).message);
     }
   }
 
@@ -79,7 +79,7 @@ export class NatsBus implements Bus {
         callback: (error, message) => {
           // Copied, because the data is a slice of a socket buffer, which it would keep in memory.
           if (error === null) return heard(Buffer.from(message.data));
-          this.complain(subject, natsFault(error, `listening to ${this.prefix}${subject}`).message);
+          this.complain(subject, fromNatsError(error, `listening to ${this.prefix}${subject}`).message);
           // The NATS client drops a refused subscription, but it may be allowed soon.
           retry = this.clock.after(FORBIDDEN_MS, () => {
             if (!this.nats.isClosed()) listen();

@@ -3,7 +3,7 @@ import { createInbox, headers } from 'nats';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import type { NatsAccess } from '../../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
-import { API, apiCode, natsFault, openingFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError, openingFault } from '../../nats/errors.ts';
 import { pushConsumer } from '../../nats/push-consumer.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 import { ServerVersions } from '../../nats/versions.ts';
@@ -238,7 +238,7 @@ async function probeWatch(jsm: JetStreamManager, prefix: string): Promise<void> 
     const { name } = await jsm.consumers.add(stream, pushConsumer(createInbox(inboxOf(prefix))));
     await jsm.consumers.delete(stream, name);
   } catch (error) {
-    const refused = natsFault(error, `watching the stream ${stream}`);
+    const refused = fromNatsError(error, `watching the stream ${stream}`);
     if (refused.code === 'permission') throw refused;
   }
 }
@@ -256,5 +256,5 @@ function fault(error: unknown, doing: string): HubError {
       cause: error,
     });
   }
-  return natsFault(error, doing);
+  return fromNatsError(error, doing);
 }

@@ -1,6 +1,6 @@
 import type { JetStreamManager, Msg, NatsConnection, Subscription } from 'nats';
 import { createInbox } from 'nats';
-import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import { answerControl, pushConsumer, pushedOf, SILENCE_MS } from '../../nats/push-consumer.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
@@ -120,14 +120,14 @@ export class NatsWatch implements Heard {
     try {
       await remake();
     } catch (error) {
-      logger.warn({ error: natsFault(error, 'making the bucket').message }, 'they could not be made');
+      logger.warn({ error: fromNatsError(error, 'making the bucket').message }, 'they could not be made');
     }
   }
 
   private failed(cause: unknown): void {
     const { clock, logger, stream } = this.options;
     logger.debug(
-      { error: natsFault(cause, `reading the stream ${stream}`).message },
+      { error: fromNatsError(cause, `reading the stream ${stream}`).message },
       'it is watched anew soon',
     );
     this.leave();

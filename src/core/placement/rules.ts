@@ -1,7 +1,7 @@
 import { HubError } from '../../std/errors.ts';
 import { Glob } from '../../std/glob.ts';
 import { bareName } from '../namespace.ts';
-import { capabilityMailbox, checkName, home, parseMailbox, regionOf } from '../mailbox-name.ts';
+import { capabilityMailbox, checkName, routingKey, parseMailbox, regionOf } from '../mailbox-name.ts';
 
 /** Agents named `<prefix><number>`, with a number from `first` to `last` that has no leading zeros. */
 export interface AgentRange {
@@ -37,7 +37,7 @@ export interface PlacementRules {
 /** Where the rules place a mailbox. */
 export interface Placement {
   readonly pool: string;
-  /** How many mailboxes a capability is split into (see {@link lane}); 1 if it is not split. */
+  /** How many mailboxes a capability is split into (see {@link partition}); 1 if it is not split. */
   readonly spread: number;
 }
 
@@ -94,7 +94,7 @@ export class PlacementTable {
    */
   place(mailbox: string): Placement {
     if (this.placements.length === 0) return this.otherwise;
-    const owner = parseMailbox(home(bareName(mailbox)));
+    const owner = parseMailbox(routingKey(bareName(mailbox)));
     let rule = NO_RULE;
     if (owner.kind === 'capability') rule = this.taskTypes.first(owner.taskType.replace(LANE, ''), NO_RULE);
     else if (owner.kind === 'agent') rule = this.ruleOfAgent(owner.agent);
@@ -125,7 +125,7 @@ export class PlacementTable {
  * the one that `number`, a non-negative integer, selects. Returns the mailbox itself if `spread` is 1, or if the
  * mailbox already is a lane.
  */
-export function lane(mailbox: string, spread: number, number: number): string {
+export function partition(mailbox: string, spread: number, number: number): string {
   return spread === 1 || LANE.test(mailbox) ? mailbox : `${mailbox}~${number % spread}`;
 }
 
@@ -135,7 +135,7 @@ export function lane(mailbox: string, spread: number, number: number): string {
  */
 export function laneOf(mailbox: string): { readonly base: string; readonly number: number } | undefined {
   const mark = LANE.exec(mailbox)?.index;
-  return mark === undefined || !home(mailbox).startsWith(CAPABILITY)
+  return mark === undefined || !routingKey(mailbox).startsWith(CAPABILITY)
     ? undefined
     : { base: mailbox.slice(0, mark), number: Number(mailbox.slice(mark + 1)) };
 }

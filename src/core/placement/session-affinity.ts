@@ -1,8 +1,8 @@
 /** How sessions are distributed over brokers. */
-export type Steering = 'owner' | 'capacity' | 'round-robin' | 'stay';
+export type AffinityMode = 'owner' | 'capacity' | 'round-robin' | 'stay';
 
 /** A broker that sessions may be sent to. */
-export interface Berth {
+export interface BrokerLoad {
   readonly id: string;
   /** From 0 (idle) to 1 (full). */
   readonly loadScore: number;
@@ -17,7 +17,7 @@ const SESSIONS_SLACK = 1.1;
  * The broker that a session has the most to do with, according to `ties`. `undefined` if that is not more than twice as
  * much as with this broker, because a reconnect must be worth it.
  */
-export function homeOf(self: string, ties: ReadonlyMap<string, number>): string | undefined {
+export function preferredBroker(self: string, ties: ReadonlyMap<string, number>): string | undefined {
   let home: string | undefined;
   let most = 2 * (ties.get(self) ?? 0);
   for (const [broker, tie] of ties) {
@@ -33,12 +33,13 @@ export function homeOf(self: string, ties: ReadonlyMap<string, number>): string 
  * sessions (`owner`, `round-robin`) or the load (`capacity`). `undefined` if the difference is small enough.
  */
 export function overflow(
-  mode: Steering,
-  self: Berth,
-  others: readonly Berth[],
+  mode: AffinityMode,
+  self: BrokerLoad,
+  others: readonly BrokerLoad[],
 ): { readonly to: string; readonly share: number } | undefined {
   if (mode === 'stay' || others.length === 0 || self.sessions === 0) return undefined;
-  const measure = ({ loadScore, sessions }: Berth): number => (mode === 'capacity' ? loadScore : sessions);
+  const measure = ({ loadScore, sessions }: BrokerLoad): number =>
+    mode === 'capacity' ? loadScore : sessions;
   const least = others.reduce((best, other) => (measure(other) < measure(best) ? other : best));
   const mean = (measure(self) + others.reduce((sum, other) => sum + measure(other), 0)) / (others.length + 1);
   const excess = measure(self) - mean;

@@ -1,8 +1,8 @@
 import { fnv1aText } from '../../std/hash/fnv1a.ts';
-import { lane, laneOf, PlacementTable } from './rules.ts';
+import { partition, laneOf, PlacementTable } from './rules.ts';
 import type { Layout, Pool } from './pools.ts';
 import { plainLayout, poolOf } from './pools.ts';
-import { capabilityMailbox, home, shardOf, shardOfBytes } from '../mailbox-name.ts';
+import { capabilityMailbox, routingKey, shardOf, shardOfBytes } from '../mailbox-name.ts';
 
 /** How many places are cached. */
 const REMEMBERED = 100_000;
@@ -12,15 +12,15 @@ const CAPABILITY = capabilityMailbox('');
 export interface Place {
   readonly pool: string;
   readonly shard: number;
-  /** If the mailbox is split, the mailboxes that take its tasks instead (see {@link lane}). */
-  readonly lanes: readonly string[];
+  /** If the mailbox is split, the mailboxes that take its tasks instead (see {@link partition}). */
+  readonly partitions: readonly string[];
 }
 
 /**
  * Knows where every mailbox lives. This depends only on its name and the layout. As long as there are no rules, it is
  * the hash of the name modulo the number of shards in the default pool, and nothing else needs to be looked up.
  */
-export class Atlas {
+export class ShardMap {
   private current: Layout;
   private table: PlacementTable;
   private readonly pools = new Map<string, Pool>();
@@ -35,8 +35,8 @@ export class Atlas {
   }
 
   /** An atlas with only a default pool, which has that many shards. */
-  static plain(shards: number): Atlas {
-    return new Atlas(plainLayout(shards));
+  static plain(shards: number): ShardMap {
+    return new ShardMap(plainLayout(shards));
   }
 
   get layout(): Layout {
@@ -98,17 +98,17 @@ export class Atlas {
   }
 
   /** The mailboxes that take the tasks for this one: itself, or the lanes that it is split into. */
-  lanes(mailbox: string): readonly string[] {
+  partitions(mailbox: string): readonly string[] {
     if (this.plainShards > 0) return [mailbox];
-    const { lanes } = this.place(mailbox);
-    return lanes.length > 0 ? lanes : [mailbox];
+    const { partitions } = this.place(mailbox);
+    return partitions.length > 0 ? partitions : [mailbox];
   }
 
-  /** The one of its {@link lanes} that takes a task, given one word of the task's id hash. */
-  laneOf(mailbox: string, word: number): string {
+  /** The one of its {@link partitions} that takes a task, given one word of the task's id hash. */
+  partitionOf(mailbox: string, word: number): string {
     if (this.plainShards > 0) return mailbox;
-    const { lanes } = this.place(mailbox);
-    return lanes.length > 0 ? lanes[word % lanes.length]! : mailbox;
+    const { partitions } = this.place(mailbox);
+    return partitions.length > 0 ? partitions[word % partitions.length]! : mailbox;
   }
 
   private find(mailbox: string): Place {
@@ -116,13 +116,13 @@ export class Atlas {
     const { pool: wanted, spread } = this.table.place(mailbox);
     // Rules may name a pool that this broker has not heard of yet.
     const pool = this.pools.get(wanted) ?? this.pools.get(rules.defaultPool) ?? pools[0]!;
-    const of = home(mailbox);
+    const of = routingKey(mailbox);
     const isSplit = spread > 1 && of.startsWith(CAPABILITY);
     const part = isSplit ? laneOf(of) : undefined;
     // Consecutive numbers put the lanes into as many different shards as possible.
     const number = part ? fnv1aText(part.base) + part.number : fnv1aText(of);
     const count = isSplit && !part ? spread : 0;
-    const lanes = Array.from({ length: count }, (_, index) => lane(mailbox, spread, index));
-    return { pool: pool.name, shard: pool.first + (number % pool.shards), lanes };
+    const partitions = Array.from({ length: count }, (_, index) => partition(mailbox, spread, index));
+    return { pool: pool.name, shard: pool.first + (number % pool.shards), partitions };
   }
 }

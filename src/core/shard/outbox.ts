@@ -1,5 +1,5 @@
 /** Something that one shard decided and another one has to learn: a result for its requester. */
-export interface Parcel {
+export interface OutboxMessage {
   /** Increases for each pair of shards. There are gaps where a new epoch begins. */
   readonly number: number;
   readonly mailbox: string;
@@ -17,7 +17,7 @@ export interface Parcel {
  * accepted and ignores repeats. So each parcel arrives exactly once, no matter who crashes when.
  */
 export class Outbox {
-  private readonly waiting: Parcel[][] = [];
+  private readonly waiting: OutboxMessage[][] = [];
   private readonly lastIssued: number[] = [];
   private readonly lastForwarded: number[] = [];
   private readonly lastReceived: number[] = [];
@@ -38,12 +38,12 @@ export class Outbox {
   }
 
   /** The parcels for that shard that have not been forwarded yet, in order. */
-  pending(destination: number): readonly Parcel[] {
+  pending(destination: number): readonly OutboxMessage[] {
     return this.waiting[destination] ?? [];
   }
 
   /** Whether there is such a parcel among those that have not been forwarded yet. */
-  has(wanted: (parcel: Parcel) => boolean): boolean {
+  has(wanted: (parcel: OutboxMessage) => boolean): boolean {
     return this.waiting.some((parcels) => parcels.some(wanted));
   }
 
@@ -52,7 +52,7 @@ export class Outbox {
   }
 
   /** Adds a parcel. Ignores it if it is already known, as after replaying a record. */
-  add(destination: number, parcel: Parcel): void {
+  add(destination: number, parcel: OutboxMessage): void {
     this.know(destination);
     if (parcel.number <= this.lastIssued[destination]!) return;
     this.lastIssued[destination] = parcel.number;

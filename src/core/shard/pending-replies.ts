@@ -48,7 +48,7 @@ const DEAD = 1024;
  * forgets first, so that no namespace can make others lose their results. A broadcast counts as one task in each of its
  * mailboxes.
  */
-export class Awaiting {
+export class PendingReplies {
   private readonly tasks = new ChurnMap<string, Entry>();
   private readonly shares = new Map<string, Share>();
   private readonly capacity: number;

@@ -81,8 +81,8 @@ export class ReadyQueues {
     return flags[slot]! & Flag.suspect ? ~type[slot]! : type[slot]!;
   }
 
-  /** Sets aside a task of a group that nobody accepts now, until {@link wake}. */
-  setAside(slot: number): void {
+  /** Sets aside a task of a group that nobody accepts now, until {@link unpark}. */
+  park(slot: number): void {
     const mailbox = this.state.tasks.mailbox[slot]!;
     this.unlink(slot, mailbox);
     let group = this.groupBeside(slot);
@@ -92,13 +92,13 @@ export class ReadyQueues {
   }
 
   /** Whether one of its group that comes before it was set aside, and has not been woken since. */
-  isAsleep(slot: number): boolean {
+  isParked(slot: number): boolean {
     const group = this.groupBeside(slot);
     return group?.isAwake === false && this.before(group.heap[0]!, slot);
   }
 
   /** Lets the groups of these types, or all groups, have their places in the order of the mailbox again. */
-  wake(mailbox: number, types?: ReadonlySet<string>): void {
+  unpark(mailbox: number, types?: ReadonlySet<string>): void {
     const groups = this.aside.size === 0 ? undefined : this.aside.get(mailbox)?.groups;
     if (!groups) return;
     const ids = types && [...types].map((type) => this.state.types.find(type)).filter((id) => id >= 0);

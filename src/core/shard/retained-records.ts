@@ -5,7 +5,7 @@ import { indexOf, NONE } from './task-table.ts';
  * The records of the log that still hold bytes of live tasks, numbered with small integers. The oldest one limits how
  * far the log may be cut.
  */
-export class Batches {
+export class RetainedRecords {
   private readonly bytesOf: (Uint8Array | undefined)[] = [];
   private readonly sequences: number[] = [];
   private readonly live: number[] = [];

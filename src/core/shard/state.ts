@@ -1,11 +1,11 @@
-import { Awaiting } from './pending-replies.ts';
-import { Batches } from './retained-records.ts';
+import { PendingReplies } from './pending-replies.ts';
+import { RetainedRecords } from './retained-records.ts';
 import { Dedup } from './dedup.ts';
 import { NumberMap } from '../../std/collections/number-map.ts';
 import { Mailboxes } from './mailboxes.ts';
-import { Names } from '../../std/collections/string-interner.ts';
+import { StringInterner } from '../../std/collections/string-interner.ts';
 import { Outbox } from './outbox.ts';
-import { deadMailbox, livingMailbox } from '../mailbox-name.ts';
+import { deadMailbox, sourceMailbox } from '../mailbox-name.ts';
 import {
   Flag,
   grown,
@@ -36,7 +36,7 @@ export const DEATHS = ['attempts', 'rejected', 'deadline', 'retention', 'unreada
 export type DeathReason = (typeof DEATHS)[number];
 
 /** What is stored about a dead letter in addition to its task. Kept results have it, too, for the time alone. */
-export interface Death {
+export interface DeadLetterInfo {
   readonly reason: DeathReason;
   readonly error: string;
   /** Unix milliseconds. */
@@ -88,9 +88,9 @@ export function outranks(b: Epoch, a: Epoch): boolean {
 export class ShardState {
   readonly tasks = new TaskTable();
   readonly mailboxes = new Mailboxes();
-  readonly batches = new Batches();
-  readonly types = new Names();
-  readonly sessions = new Names();
+  readonly batches = new RetainedRecords();
+  readonly types = new StringInterner();
+  readonly sessions = new StringInterner();
   readonly dedup: Dedup;
   /** Duplicates that arrived and that no owner has dropped yet: tags by order. */
   readonly undropped = new Map<number, number>();
@@ -99,10 +99,10 @@ export class ShardState {
    * task is added, and {@link dedup} stays empty until {@link know}.
    */
   knowing = true;
-  readonly awaiting = new Awaiting();
+  readonly awaiting = new PendingReplies();
   /** Tasks that already have their result, so that a second one is not mistaken for the result of an unknown task. */
-  readonly answered = new Awaiting(4096, 200_000);
-  readonly deaths = new Map<number, Death>();
+  readonly answered = new PendingReplies(4096, 200_000);
+  readonly deaths = new Map<number, DeadLetterInfo>();
   /** Slots of tasks whose bytes are no longer in their original record, by order. */
   private readonly moved = new NumberMap();
   readonly outbox: Outbox;
@@ -168,7 +168,7 @@ export class ShardState {
   }
 
   /** Like {@link enqueue}, for a task sent by another shard. A task that had moved away from here may come back. */
-  welcome(arrival: Arrival): number {
+  enqueueMigrated(arrival: Arrival): number {
     const { a, b, c, d } = arrival;
     const entry = this.knowing ? this.dedup.find(a, b, c, d) : -1;
     const left = entry >= 0 && this.dedup.slot(entry) === NONE && this.dedup.outcome(entry) === Outcome.moved;
@@ -296,7 +296,7 @@ export class ShardState {
   }
 
   /** Makes the task a dead letter in `dead:<mailbox>`. */
-  kill(slot: number, deliveries: number, death: Death, counts: boolean): void {
+  deadLetter(slot: number, deliveries: number, death: DeadLetterInfo, counts: boolean): void {
     const { tasks } = this;
     this.unlease(slot);
     tasks.deliveries[slot] = deliveries;
@@ -307,7 +307,7 @@ export class ShardState {
   }
 
   /** Makes a task that was just added a dead letter, or a result that was just added a kept one. */
-  bury(slot: number, death: Death): void {
+  markDead(slot: number, death: DeadLetterInfo): void {
     const { tasks } = this;
     tasks.state[slot] = State.dead;
     this.deaths.set(slot, death);
@@ -317,7 +317,7 @@ export class ShardState {
   /** Returns a dead letter to its original mailbox, as if it had been accepted at `now`, with no attempts yet. */
   revive(slot: number, now: number): void {
     const { tasks } = this;
-    this.rehome(slot, livingMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
+    this.rehome(slot, sourceMailbox(this.mailboxes.name(tasks.mailbox[slot]!)));
     tasks.state[slot] = State.queued;
     tasks.attempts[slot] = 0;
     tasks.accepted[slot] = now;
@@ -363,7 +363,7 @@ export class ShardState {
   }
 
   /** Where the log may be cut: the records below are no longer needed. */
-  cut(): number {
+  truncationPoint(): number {
     const oldest = this.batches.oldest();
     return Math.min(
       oldest === NONE ? Infinity : this.batches.sequence(oldest),

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
-import { Ticket } from '../../broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import { checkAgentId, checkMailbox, replyMailbox } from '../../core/mailbox-name.ts';
 import type { Respond, ServerCall } from '../../grpc/call.ts';
 import type { Clock, Random } from '../../std/clock.ts';
@@ -18,15 +18,15 @@ import {
 } from '../../wire/gen/eventbus/eventbus_pb.ts';
 import { statusOf } from '../../obs/internal-errors.ts';
 import type { Implementation } from '../../transport/grpc/service.ts';
-import type { Admission, Door } from '../../auth/access-control.ts';
+import type { Caller, AccessControl } from '../../auth/access-control.ts';
 import { unary } from '../../auth/access-control.ts';
-import type { FairShare } from '../../std/fair-queue.ts';
+import type { FairQueue } from '../../std/fair-queue.ts';
 import { noRoom, notReady } from '../../api/sessions/errors.ts';
-import type { Principals } from '../../api/quotas/principal-quotas.ts';
-import { Reports, SUCCESS } from '../../api/tasks/settle-by-id.ts';
-import type { Leave } from '../../api/sessions/subscription.ts';
-import { Subscriber } from '../../api/sessions/subscription.ts';
-import type { Tenants } from '../../api/quotas/namespace-quotas.ts';
+import type { PrincipalQuotas } from '../../api/quotas/principal-quotas.ts';
+import { SettleById, SUCCESS } from '../../api/tasks/settle-by-id.ts';
+import type { Grant } from '../../api/sessions/subscription.ts';
+import { Subscription } from '../../api/sessions/subscription.ts';
+import type { NamespaceQuotas } from '../../api/quotas/namespace-quotas.ts';
 
 /** The local names of the methods. All of them work on serialized messages. */
 export const EVENT_BUS_METHODS = [
@@ -42,7 +42,7 @@ type Stream = ServerCall<Buffer, Buffer>;
 
 /** A stream of results, and the tasks that it wants. */
 interface ResultStream {
-  readonly subscriber: Subscriber;
+  readonly subscriber: Subscription;
   readonly taskIds: ReadonlySet<string>;
   readonly namespace: string;
 }
@@ -57,36 +57,36 @@ const FIELDS: Readonly<Record<string, string>> = {
 
 const MAX_FILTERS = 10_000;
 
-/** The dependencies of an {@link EventBusEdge}. */
+/** The dependencies of an {@link EventBusService}. */
 export interface EventBusOptions {
   readonly broker: Broker;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  readonly door: Door;
-  readonly tenants: Tenants;
-  readonly fair: FairShare;
+  readonly access: AccessControl;
+  readonly tenants: NamespaceQuotas;
+  readonly fair: FairQueue;
   readonly taskBytes: number;
   readonly maxSessions: number;
   /** The limits of each principal. */
-  readonly principals: Principals;
+  readonly principals: PrincipalQuotas;
 }
 
 /**
  * The service `eventbus.EventBus`. Its streams are listeners: each gets a copy of everything for its agent. Results and
- * progress name their task and executor instead of a lease, see {@link Reports}.
+ * progress name their task and executor instead of a lease, see {@link SettleById}.
  */
-export class EventBusEdge {
+export class EventBusService {
   private readonly options: EventBusOptions;
   private readonly reader = new TaskMessageReader();
   private readonly ranges = new Ranges();
   private readonly resultStreams = new Set<ResultStream>();
-  private readonly reports: Reports;
+  private readonly reports: SettleById;
 
   constructor(options: EventBusOptions) {
     const { broker, clock, taskBytes } = options;
     this.options = options;
-    this.reports = new Reports({
+    this.reports = new SettleById({
       broker,
       clock,
       taskBytes,
@@ -96,48 +96,44 @@ export class EventBusEdge {
 
   /** The handlers. All of them work on serialized messages. */
   implementation(): Implementation<typeof EventBus, (typeof EVENT_BUS_METHODS)[number]> {
-    const { door } = this.options;
+    const { access } = this.options;
     return {
       publishTask: (call, respond) => this.publishTask(call, respond),
-      publishTaskResult: unary(door, (request: Buffer, admission) => this.reports.result(request, admission)),
-      publishTaskProgress: unary(door, (request: Buffer, admission) =>
-        this.reports.progress(request, admission),
-      ),
-      subscribeToTasks: (call) => this.subscribe(call, (admission) => this.subscribeToTasks(call, admission)),
+      publishTaskResult: unary(access, (request: Buffer, caller) => this.reports.result(request, caller)),
+      publishTaskProgress: unary(access, (request: Buffer, caller) => this.reports.progress(request, caller)),
+      subscribeToTasks: (call) => this.subscribe(call, (caller) => this.subscribeToTasks(call, caller)),
       subscribeToTaskResults: (call) =>
-        this.subscribe(call, (admission) => this.subscribeToResults(call, admission)),
+        this.subscribe(call, (caller) => this.subscribeToResults(call, caller)),
       subscribeToTaskProgress: (call) =>
-        this.subscribe(call, (admission) => this.subscribeToProgress(call, admission)),
+        this.subscribe(call, (caller) => this.subscribeToProgress(call, caller)),
     };
   }
 
   /** The hot path: no promises, no decoding. */
   private publishTask(call: ServerCall<Buffer, Buffer>, respond: Respond<Buffer>): void {
-    this.options.door.admit(call, (refused, admission) => {
+    this.options.access.admit(call, (refused, caller) => {
       if (refused) return respond(statusOf(refused));
       const { tenants, fair } = this.options;
-      fair.run(tenants.of(admission.names), call.request.length, () =>
-        this.publishFor(admission, call, respond),
-      );
+      fair.run(tenants.of(caller.names), call.request.length, () => this.publishFor(caller, call, respond));
     });
   }
 
-  private publishFor(admission: Admission, call: ServerCall<Buffer, Buffer>, respond: Respond<Buffer>): void {
-    const { names } = admission;
+  private publishFor(caller: Caller, call: ServerCall<Buffer, Buffer>, respond: Respond<Buffer>): void {
+    const { names } = caller;
     try {
       const task = this.reader.read(call.request);
       this.ranges.clear();
       this.ranges.add(0, task.length);
-      const held = this.options.principals.hold(admission, task.length);
-      const ticket = new Ticket(1, ({ refused: [refused] }) => {
+      const held = this.options.principals.hold(caller, task.length);
+      const ticket = new BatchAck(1, ({ refused: [refused] }) => {
         held.release();
-        if (refused) respond(statusOf(inTheirWords(names.error(refused.error))));
+        if (refused) respond(statusOf(toEventBusError(names.error(refused.error))));
         else respond(null, SUCCESS);
       });
       this.options.tenants.of(names).intake.publish(task, this.ranges, {
         carried: call.metadata,
         origin: '',
-        guard: admission.guard(admission.rights),
+        guard: caller.guard(caller.permissions),
         refusal: held.refusal,
         ticket,
         assigned: ignore,
@@ -160,14 +156,14 @@ export class EventBusEdge {
     }
   }
 
-  private subscribe(call: Stream, begin: (admission: Admission) => void): void {
-    this.options.door.admit(call, (refused, admission) => {
+  private subscribe(call: Stream, begin: (caller: Caller) => void): void {
+    this.options.access.admit(call, (refused, caller) => {
       if (refused) call.fail(statusOf(refused));
-      else if (!call.cancelled) this.subscribeFor(call, admission, () => begin(admission));
+      else if (!call.cancelled) this.subscribeFor(call, caller, () => begin(caller));
     });
   }
 
-  private subscribeFor(call: Stream, { names }: Admission, begin: () => void): void {
+  private subscribeFor(call: Stream, { names }: Caller, begin: () => void): void {
     const { broker, maxSessions } = this.options;
     try {
       if (broker.phase !== 'ready') throw notReady(broker, 'subscribe');
@@ -179,38 +175,36 @@ export class EventBusEdge {
     }
   }
 
-  private subscribeToTasks(call: Stream, admission: Admission): void {
+  private subscribeToTasks(call: Stream, caller: Caller): void {
     const { agentId: given, taskTypes } = decode(SubscribeToTasksRequestSchema, call.request);
     if (given === '') throw invalid('agent_id', 'cannot be empty');
     checkMailbox(given, 'agent_id');
     if (given === '*' || given.startsWith('dead:') || given.startsWith('reply:')) {
       throw invalid('agent_id', `must be an agent or type:…, not ${given}`);
     }
-    const agentId = admission.names.enter(given, 'agent_id');
+    const agentId = caller.names.qualify(given, 'agent_id');
     const types = filter('task_types', taskTypes);
     const wanted = { agent: agentId, types, taskIds: new Set<string>() };
-    const needs = { does: 'read', to: agentId, field: 'agent_id' } as const;
-    this.open(call, 'tasks', { admission, needs }, ignore).attach(agentId, wanted, taskMessageOf);
+    const needs = { verb: 'read', resource: agentId, field: 'agent_id' } as const;
+    this.open(call, 'tasks', { caller, needs }, ignore).attach(agentId, wanted, taskMessageOf);
   }
 
-  private subscribeToResults(call: Stream, admission: Admission): void {
-    const { agent, taskIds } = this.requester(call, admission);
-    const needs = { does: 'be', to: agent, field: 'requester_agent_id' } as const;
-    const subscriber = this.open(call, 'results', { admission, needs }, () =>
-      this.resultStreams.delete(stream),
-    );
-    const stream = { subscriber, taskIds, namespace: admission.names.namespace };
+  private subscribeToResults(call: Stream, caller: Caller): void {
+    const { agent, taskIds } = this.requester(call, caller);
+    const needs = { verb: 'be', resource: agent, field: 'requester_agent_id' } as const;
+    const subscriber = this.open(call, 'results', { caller, needs }, () => this.resultStreams.delete(stream));
+    const stream = { subscriber, taskIds, namespace: caller.names.namespace };
     this.resultStreams.add(stream);
     const mailbox = replyMailbox(agent);
     const wanted = { agent, types: new Set<string>(), taskIds };
     subscriber.attach(mailbox, wanted, taskResultOf);
   }
 
-  private subscribeToProgress(call: Stream, admission: Admission): void {
-    const { agent, taskIds } = this.requester(call, admission);
-    const needs = { does: 'be', to: agent, field: 'requester_agent_id' } as const;
-    const subscriber = this.open(call, 'progress', { admission, needs }, () => unlisten());
-    const { names } = admission;
+  private subscribeToProgress(call: Stream, caller: Caller): void {
+    const { agent, taskIds } = this.requester(call, caller);
+    const needs = { verb: 'be', resource: agent, field: 'requester_agent_id' } as const;
+    const subscriber = this.open(call, 'progress', { caller, needs }, () => unlisten());
+    const { names } = caller;
     const { broker } = this.options;
     const unlisten = broker.progress.listen(agent, (progress) => {
       if (!wants(taskIds, progress.taskId ?? '')) return;
@@ -219,30 +213,30 @@ export class EventBusEdge {
     });
   }
 
-  private requester(call: Stream, { names }: Admission): { agent: string; taskIds: ReadonlySet<string> } {
+  private requester(call: Stream, { names }: Caller): { agent: string; taskIds: ReadonlySet<string> } {
     const { requesterAgentId, taskIds } = decode(SubscribeToTaskResultsRequestSchema, call.request);
     if (requesterAgentId === '') throw invalid('requester_agent_id', 'cannot be empty');
     checkAgentId(requesterAgentId, 'requester_agent_id');
-    const agent = names.enter(requesterAgentId, 'requester_agent_id');
+    const agent = names.qualify(requesterAgentId, 'requester_agent_id');
     return { agent, taskIds: filter('task_ids', taskIds) };
   }
 
   private open(
     call: Stream,
     what: 'tasks' | 'results' | 'progress',
-    leave: Leave,
+    leave: Grant,
     ended: () => void,
-  ): Subscriber {
-    const { admission, needs } = leave;
-    admission.require(needs, needs.field);
+  ): Subscription {
+    const { caller, needs } = leave;
+    caller.require(needs, needs.field);
     const { broker, clock, random, logger, tenants, principals } = this.options;
-    const tenant = tenants.of(admission.names);
+    const tenant = tenants.of(caller.names);
     tenant.enter();
     if (what === 'tasks') tenant.host();
-    principals.enter(admission);
-    if (what === 'tasks') principals.host(admission);
+    principals.enter(caller);
+    if (what === 'tasks') principals.host(caller);
     const id = random.token(8);
-    const subscriber = new Subscriber({
+    const subscriber = new Subscription({
       id,
       client: `eventbus ${what}`,
       tenant,
@@ -262,7 +256,7 @@ export class EventBusEdge {
   }
 }
 
-function inTheirWords(error: HubError): HubError {
+function toEventBusError(error: HubError): HubError {
   const { code, message, field = '', cause } = error;
   const name = FIELDS[field];
   return name === undefined

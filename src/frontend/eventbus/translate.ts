@@ -19,7 +19,7 @@ import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { ResultFacts } from '../../wire/native/result.ts';
 import { encodeResult } from '../../wire/native/result.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
-import { WellFormed } from '../../wire/codec/validator.ts';
+import { MessageValidator } from '../../wire/codec/validator.ts';
 
 /*
  * Translates between `eventbus` and `agenthub.v1`.
@@ -47,9 +47,9 @@ const NEGATIVE = 2 ** 63;
 /** The progress of a task, as the broker passes it on. */
 type ProgressInit = MessageInitShape<typeof ProgressSchema>;
 
-const tasks = new WellFormed(TaskMessageSchema);
-const results = new WellFormed(TaskResultSchema);
-const progress = new WellFormed(TaskProgressSchema);
+const tasks = new MessageValidator(TaskMessageSchema);
+const results = new MessageValidator(TaskResultSchema);
+const progress = new MessageValidator(TaskProgressSchema);
 
 /** Field numbers of `eventbus.TaskMessage`. */
 const Field = { id: 1, type: 2, requester: 4, responder: 5, deadline: 6, priority: 7, last: 9 } as const;
@@ -327,7 +327,7 @@ function payloadOf(
   typeField: number,
   payloadField: number,
   contentType: Buffer,
-  form: WellFormed,
+  form: MessageValidator,
 ): Buffer | undefined {
   const scanner = new Scanner();
   let is = false;
@@ -344,7 +344,7 @@ function payloadOf(
   return is && isGood(form, message, from, to) ? asBuffer(message.subarray(from, to)) : undefined;
 }
 
-function isGood(form: WellFormed, message: Uint8Array, start: number, end: number): boolean {
+function isGood(form: MessageValidator, message: Uint8Array, start: number, end: number): boolean {
   try {
     form.check(message, start, end);
     return true;
@@ -357,7 +357,7 @@ function isGood(form: WellFormed, message: Uint8Array, start: number, end: numbe
 function translated(
   contentType: string,
   payload: Uint8Array,
-  form: WellFormed,
+  form: MessageValidator,
   encode: (struct: JsonObject | undefined) => Uint8Array,
 ): Buffer {
   if (payload.length === 0) return asBuffer(encode(undefined));

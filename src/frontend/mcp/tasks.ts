@@ -3,7 +3,7 @@ import type { Hub, TaskInfo, TaskInput, TaskProgress, TaskResult, TaskState } fr
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { RecentKeys } from '../../std/collections/bounded-cache.ts';
+import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { systemRandom } from '../../std/system.ts';
 import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
 
@@ -45,7 +45,7 @@ interface OpenTask {
 export class McpTasks {
   private readonly clock: Clock;
   private readonly open = new Map<string, OpenTask>();
-  private readonly returned = new RecentKeys<TaskResult>(
+  private readonly returned = new BoundedCache<TaskResult>(
     CACHE_BYTES,
     ({ payload }) => payload.length + ENTRY_BYTES,
   );

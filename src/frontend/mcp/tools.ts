@@ -2,14 +2,14 @@ import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server
 import { McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
 import type { Hub, TaskProgress, TaskQuery } from '../../client/index.ts';
-import { within } from '../../client/timeout.ts';
+import { withTimeout } from '../../client/timeout.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { span } from '../../cli/format.ts';
 import { contentOf, text } from './content.ts';
 import type { McpTasks, Waiter } from './tasks.ts';
-import { isServed, whatWasMeant } from '../../cli/suggestions.ts';
+import { isServed, suggestMailbox } from '../../cli/suggestions.ts';
 import { whyOf, withoutResults } from '../../cli/tasks.ts';
 
 /** The most agents that are listed. A model can't choose among more. */
@@ -217,7 +217,7 @@ async function stateOf(
   let why = progress && `It is at ${progress.percent} %${progress.message && `: ${progress.message}`}.`;
   // Without a connection, the question would take longer than an application waits.
   if (why === undefined && to !== undefined)
-    await within(
+    await withTimeout(
       clock,
       HINT_MS,
       hintFor(hub, to).then((hint) => (why = hint)),
@@ -228,7 +228,7 @@ async function stateOf(
 /** What to know if nobody works for the agent. Who may not see mailboxes is told nothing. */
 async function hintFor(hub: Hub, to: string): Promise<string> {
   if (await isServed(hub, to).catch(() => true)) return '';
-  return `Nobody works for ${to} now. ${await whatWasMeant(hub, to)}`.trimEnd();
+  return `Nobody works for ${to} now. ${await suggestMailbox(hub, to)}`.trimEnd();
 }
 
 /** Who works on what, one mailbox per line. */

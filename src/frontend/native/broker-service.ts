@@ -1,8 +1,8 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import { unserved } from '../../broker/rpc/unavailable.ts';
-import type { Carried } from '../../broker/ingress/ingress.ts';
-import { Ticket } from '../../broker/ingress/batch-ack.ts';
+import type { CallMetadata } from '../../broker/ingress/ingress.ts';
+import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import type { ServerCall } from '../../grpc/call.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
@@ -17,7 +17,7 @@ import type {
   GetTaskResponse,
   LocateResponse,
   MailboxPart,
-  Broker as BrokerService,
+  Broker as BrokerDescriptor,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   CancelTaskResponseSchema,
@@ -30,35 +30,35 @@ import type { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
 import { refusalOf, statusOf } from '../../obs/internal-errors.ts';
 import type { Implementation } from '../../transport/grpc/service.ts';
-import type { Admission, Door } from '../../auth/access-control.ts';
+import type { Caller, AccessControl } from '../../auth/access-control.ts';
 import { promised, unary } from '../../auth/access-control.ts';
-import type { FairShare } from '../../std/fair-queue.ts';
+import type { FairQueue } from '../../std/fair-queue.ts';
 import { MemberViews } from '../../api/admin/members.ts';
-import type { Principals } from '../../api/quotas/principal-quotas.ts';
+import type { PrincipalQuotas } from '../../api/quotas/principal-quotas.ts';
 import { PublishReport } from '../../api/tasks/publish-report.ts';
 import { durabilityOf, durabilityRefusal } from '../../api/tasks/durability.ts';
-import type { Connection, SessionsDoor } from '../../api/sessions/acceptor.ts';
+import type { Connection, SessionAcceptor } from '../../api/sessions/acceptor.ts';
 import type { BrokerFacts } from '../../api/admin/status.ts';
-import type { TaskFinder } from '../../api/tasks/lookup.ts';
+import type { TaskLookup } from '../../api/tasks/lookup.ts';
 import { TaskList } from '../../api/tasks/list.ts';
 import { TaskWatch } from '../../api/tasks/watch.ts';
-import type { Tenants } from '../../api/quotas/namespace-quotas.ts';
+import type { NamespaceQuotas } from '../../api/quotas/namespace-quotas.ts';
 
 /** Sessions that publish are not read while more bytes than this wait for the log. */
 export const CONGESTED_BYTES = 32 * 1024 * 1024;
 const CONGESTION_CHECK_MS = 5;
 
-/** The dependencies of a {@link NativeEdge}. */
+/** The dependencies of a {@link BrokerService}. */
 export interface NativeOptions {
   readonly broker: Broker;
   readonly clock: Clock;
-  readonly door: Door;
-  readonly sessions: SessionsDoor;
+  readonly access: AccessControl;
+  readonly sessions: SessionAcceptor;
   /** The limits of each principal. */
-  readonly principals: Principals;
-  readonly finder: TaskFinder;
-  readonly tenants: Tenants;
-  readonly fair: FairShare;
+  readonly principals: PrincipalQuotas;
+  readonly finder: TaskLookup;
+  readonly tenants: NamespaceQuotas;
+  readonly fair: FairQueue;
   /** Where the log is kept: `memory`, `file` or `jetstream`. */
   readonly log: string;
   /** Describes this broker for `DescribeCluster`. */
@@ -66,7 +66,7 @@ export interface NativeOptions {
 }
 
 /** The service `agenthub.v1.Broker`. */
-export class NativeEdge {
+export class BrokerService {
   private readonly options: NativeOptions;
   private readonly tasks: TaskList;
   private readonly watch: TaskWatch;
@@ -84,29 +84,29 @@ export class NativeEdge {
   }
 
   /** The handlers. `connect` and `publish` work on serialized messages. */
-  implementation(): Implementation<typeof BrokerService, 'connect' | 'publish'> {
-    const { door } = this.options;
+  implementation(): Implementation<typeof BrokerDescriptor, 'connect' | 'publish'> {
+    const { access } = this.options;
     return {
       connect: (call) => this.connect(call),
-      publish: unary(door, (request: Buffer, admission, { metadata }) =>
-        this.publish(request, admission, metadata),
+      publish: unary(access, (request: Buffer, caller, { metadata }) =>
+        this.publish(request, caller, metadata),
       ),
-      getTask: unary(door, (request, admission) => this.get(request, admission)),
-      cancelTask: unary(door, (request, admission) => this.cancel(request, admission)),
-      listTasks: unary(door, (request, admission) =>
-        promised((done) => this.tasks.list(request, admission, done)),
+      getTask: unary(access, (request, caller) => this.get(request, caller)),
+      cancelTask: unary(access, (request, caller) => this.cancel(request, caller)),
+      listTasks: unary(access, (request, caller) =>
+        promised((done) => this.tasks.list(request, caller, done)),
       ),
-      watchTasks: unary(door, (request, admission) => this.watch.read(request, admission)),
-      locate: unary(door, ({ mailbox }, admission) => this.locate(mailbox, admission)),
-      describeCluster: unary(door, (_request, admission) => {
-        if (admission.rights.limited) admission.require({ does: 'admin', to: 'describeCluster' }, '');
-        return this.describe(admission);
+      watchTasks: unary(access, (request, caller) => this.watch.read(request, caller)),
+      locate: unary(access, ({ mailbox }, caller) => this.locate(mailbox, caller)),
+      describeCluster: unary(access, (_request, caller) => {
+        if (caller.permissions.limited) caller.require({ verb: 'admin', resource: 'describeCluster' }, '');
+        return this.describe(caller);
       }),
     };
   }
 
   private connect(call: ServerCall<Buffer, Buffer>): void {
-    const { door, sessions } = this.options;
+    const { access, sessions } = this.options;
     const transport = {
       peer: call.getPeer(),
       get busy() {
@@ -118,10 +118,10 @@ export class NativeEdge {
     let connection: Connection;
     // What the client says while its token is verified has to wait.
     call.pause();
-    door.admit(call, (refused, admission) => {
+    access.admit(call, (refused, caller) => {
       if (refused) return call.fail(statusOf(refused));
       if (call.cancelled) return;
-      connection = sessions.enter(transport, admission);
+      connection = sessions.enter(transport, caller);
       this.serve(call, connection);
     });
   }
@@ -169,17 +169,17 @@ export class NativeEdge {
     });
   }
 
-  private publish(request: Buffer, admission: Admission, carried: Carried): Promise<Buffer> {
+  private publish(request: Buffer, caller: Caller, carried: CallMetadata): Promise<Buffer> {
     const { broker, tenants, fair } = this.options;
-    const { names } = admission;
+    const { names } = caller;
     const { tasks, durability, checked } = readPublish(request);
     const level = durabilityOf(broker.log.durability);
     const refusal = durabilityRefusal(broker.log, durability);
     if (refusal) throw refusal;
-    const held = this.options.principals.hold(admission, request.length);
+    const held = this.options.principals.hold(caller, request.length);
     return new Promise((resolve) => {
       const report = new PublishReport(checked);
-      const ticket = new Ticket(tasks.count, ({ refused }) => {
+      const ticket = new BatchAck(tasks.count, ({ refused }) => {
         held.release();
         const refusals = refused.map(({ index, error }) => refusalOf(index, names.error(error)));
         const ack = { durability: level, refused: refusals, ...report.fields };
@@ -190,7 +190,7 @@ export class NativeEdge {
         tenant.intake.publish(request, tasks, {
           carried,
           origin: '',
-          guard: admission.guard(admission.rights),
+          guard: caller.guard(caller.permissions),
           refusal: held.refusal,
           ticket,
           ...report.callbacks,
@@ -199,10 +199,10 @@ export class NativeEdge {
     });
   }
 
-  private async get(request: GetTaskRequest, admission: Admission): Promise<GetTaskResponse> {
+  private async get(request: GetTaskRequest, caller: Caller): Promise<GetTaskResponse> {
     const { taskId, mailbox } = request;
     const response = await promised<GetTaskResponse>((done) =>
-      this.options.finder.get(request, admission, done),
+      this.options.finder.get(request, caller, done),
     );
     if (response.task) return response;
     const what =
@@ -212,19 +212,19 @@ export class NativeEdge {
     throw new HubError('not_found', `there is no ${what}`);
   }
 
-  private async cancel(request: CancelTaskRequest, admission: Admission): Promise<CancelTaskResponse> {
+  private async cancel(request: CancelTaskRequest, caller: Caller): Promise<CancelTaskResponse> {
     const outcome = await promised<CancelOutcome>((done) =>
-      this.options.finder.cancel(request, admission, done),
+      this.options.finder.cancel(request, caller, done),
     );
     return create(CancelTaskResponseSchema, { outcome });
   }
 
-  private locate(mailbox: string, admission: Admission): LocateResponse {
+  private locate(mailbox: string, caller: Caller): LocateResponse {
     checkQualified(mailbox, 'mailbox');
-    const { rights } = admission;
-    if (!rights.reaches(mailbox)) admission.require({ does: 'read', to: mailbox }, 'mailbox');
+    const { permissions } = caller;
+    if (!permissions.reaches(mailbox)) caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
     const { atlas } = this.options.broker;
-    const parts = atlas.lanes(mailbox).map((part) => this.partAt(part));
+    const parts = atlas.partitions(mailbox).map((part) => this.partAt(part));
     const { shard, broker, address } = parts[0]!;
     return create(LocateResponseSchema, {
       pool: atlas.place(mailbox).pool,
@@ -245,7 +245,7 @@ export class NativeEdge {
     return create(MailboxPartSchema, { mailbox, shard, broker: owner, address });
   }
 
-  private async describe({ names }: Admission): Promise<DescribeClusterResponse> {
+  private async describe({ names }: Caller): Promise<DescribeClusterResponse> {
     const { broker, log } = this.options;
     return create(DescribeClusterResponseSchema, {
       log,

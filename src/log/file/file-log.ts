@@ -2,15 +2,15 @@ import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import { closed, full, MAX_RECORD_BYTES, refusal } from '../append-errors.ts';
-import type { Catalog } from './record-index.ts';
+import type { RecordIndex } from './record-index.ts';
 import { Follower } from '../follower.ts';
 import { SegmentWriter, type Sync } from './segment-writer.ts';
 import type { Append, Durability, Extent, Fill, Log, LogReader, Reading } from '../log.ts';
-import { Reclaimer, type Settle } from './segment-gc.ts';
+import { SegmentGc, type Settle } from './segment-gc.ts';
 import { recover, type Recovered } from './recovery.ts';
 import { Replay } from './replay.ts';
 import { badGeneration, encodeMark, type Entry, KIND, OVERHEAD } from './segment.ts';
-import type { Space } from './segment-usage.ts';
+import type { SegmentUsage } from './segment-usage.ts';
 import type { Storage } from './storage.ts';
 
 /** How to open a {@link FileLog}. */
@@ -46,7 +46,7 @@ interface Waiting extends Entry {
 }
 
 interface Shard {
-  readonly catalog: Catalog;
+  readonly catalog: RecordIndex;
   readonly followers: Set<Follower>;
   /** The last sequence number given to any append, and to an owner record. */
   accepted: number;
@@ -89,10 +89,10 @@ export class FileLog implements Log {
   readonly #maxRecordBytes: number;
   readonly #segmentBytes: number;
   readonly #shards: readonly Shard[];
-  readonly #space: Space;
+  readonly #space: SegmentUsage;
   readonly #writer: SegmentWriter;
   readonly #replay: Replay;
-  readonly #reclaimer: Reclaimer;
+  readonly #reclaimer: SegmentGc;
   /** Records that wait to be written, one group per commit. */
   #waiting: Waiting[][] = [];
   #waitingBytes = 0;
@@ -174,7 +174,7 @@ export class FileLog implements Log {
       onFailure: (failure) => this.#fail(failure),
     });
     this.#replay = new Replay(storage, clock, space, identity.generation);
-    this.#reclaimer = new Reclaimer({
+    this.#reclaimer = new SegmentGc({
       storage,
       clock,
       logger,

@@ -9,7 +9,7 @@ const FIELDS = 3;
  * Sequence numbers run from `first` to before `next` without gaps, but some records may be absent while a store is
  * being opened.
  */
-export class Catalog {
+export class RecordIndex {
   first: number;
   next: number;
   /** The total length of the retained records. */

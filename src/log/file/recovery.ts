@@ -1,6 +1,6 @@
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import { Catalog } from './record-index.ts';
+import { RecordIndex } from './record-index.ts';
 import type { Left } from './segment-writer.ts';
 import {
   type Bounds,
@@ -19,7 +19,7 @@ import {
   segmentNumber,
   segmentSalt,
 } from './segment.ts';
-import { Space } from './segment-usage.ts';
+import { SegmentUsage } from './segment-usage.ts';
 import type { Storage, StorageError, StoredFile } from './storage.ts';
 
 /** Bytes read at a time. */
@@ -29,8 +29,8 @@ const WINDOW = 1024 * 1024;
 export interface Recovered {
   readonly identity: Identity;
   /** The retained records of each shard. */
-  readonly catalogs: readonly Catalog[];
-  readonly space: Space;
+  readonly catalogs: readonly RecordIndex[];
+  readonly space: SegmentUsage;
   /** Where to continue writing. Absent if the store has no segments yet. */
   readonly left: Left | undefined;
 }
@@ -59,11 +59,11 @@ class Recovery {
   readonly #storage: Storage;
   readonly #logger: Logger;
   readonly #done: (error: HubError | undefined, recovered: Recovered | undefined) => void;
-  readonly #space = new Space();
+  readonly #space = new SegmentUsage();
   readonly #bounds: Bounds[];
   #identity: Identity;
   #segments: StoredFile[] = [];
-  #catalogs: Catalog[] = [];
+  #catalogs: RecordIndex[] = [];
   #left: Left | undefined;
   /** How far the log reached at least. */
   #end: Place | undefined;
@@ -125,7 +125,7 @@ class Recovery {
   }
 
   #scan(index: number): void {
-    if (index === 0) this.#catalogs = this.#bounds.map(({ first }) => new Catalog(first));
+    if (index === 0) this.#catalogs = this.#bounds.map(({ first }) => new RecordIndex(first));
     const segment = this.#segments[index];
     if (segment === undefined) return this.#finish();
     this.#read(segment, 0, HEADER_BYTES, (bytes) => {

@@ -1,9 +1,9 @@
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import type { Catalog } from './record-index.ts';
+import type { RecordIndex } from './record-index.ts';
 import type { Follower } from '../follower.ts';
 import { KIND, OVERHEAD, RecordCursor, segmentName, segmentSalt } from './segment.ts';
-import type { Space } from './segment-usage.ts';
+import type { SegmentUsage } from './segment-usage.ts';
 import type { Storage } from './storage.ts';
 
 /** How many bytes of records are given before the event loop can do something else. */
@@ -11,7 +11,7 @@ const WINDOW = 256 * 1024;
 
 interface Pupil {
   readonly shard: number;
-  readonly catalog: Catalog;
+  readonly catalog: RecordIndex;
   readonly follower: Follower;
 }
 
@@ -25,19 +25,19 @@ interface Pupil {
 export class Replay {
   readonly #storage: Storage;
   readonly #clock: Clock;
-  readonly #space: Space;
+  readonly #space: SegmentUsage;
   readonly #generation: string;
   #pupils: Pupil[] = [];
   #running = false;
 
-  constructor(storage: Storage, clock: Clock, space: Space, generation: string) {
+  constructor(storage: Storage, clock: Clock, space: SegmentUsage, generation: string) {
     this.#storage = storage;
     this.#clock = clock;
     this.#space = space;
     this.#generation = generation;
   }
 
-  add(shard: number, catalog: Catalog, follower: Follower): void {
+  add(shard: number, catalog: RecordIndex, follower: Follower): void {
     this.#pupils.push({ shard, catalog, follower });
     if (this.#running) return;
     this.#running = true;

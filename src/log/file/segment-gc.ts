@@ -1,23 +1,23 @@
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import type { Catalog } from './record-index.ts';
+import type { RecordIndex } from './record-index.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 import { type Entry, OVERHEAD, RecordCursor, segmentName, segmentSalt } from './segment.ts';
-import type { Space } from './segment-usage.ts';
+import type { SegmentUsage } from './segment-usage.ts';
 import type { Storage } from './storage.ts';
 
 /** Called with the position of a record once it is durable, or with the reason why it never will be. */
 export type Settle = (failure: HubError | undefined, segment: number, offset: number) => void;
 
-/** The dependencies and settings of a {@link Reclaimer}. */
+/** The dependencies and settings of a {@link SegmentGc}. */
 export interface ReclaimerOptions {
   readonly storage: Storage;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly writer: SegmentWriter;
-  readonly catalogs: readonly Catalog[];
-  readonly space: Space;
+  readonly catalogs: readonly RecordIndex[];
+  readonly space: SegmentUsage;
   readonly generation: string;
   /** The size for a new segment, in bytes. */
   readonly segmentBytes: () => number;
@@ -51,7 +51,7 @@ const TIGHT = 0.6;
  * segment. So when this wastes too much space, the retained records of the sparsest segment are copied to the end of
  * the log, with their sequence numbers, and the segment can be removed.
  */
-export class Reclaimer {
+export class SegmentGc {
   readonly #options: ReclaimerOptions;
   /** Segments with unreadable records. Readers that need those records will get an error. */
   readonly #unreadable = new Set<number>();
@@ -143,7 +143,7 @@ export class Reclaimer {
   #copyOne(
     segment: number,
     shard: number,
-    catalog: Catalog,
+    catalog: RecordIndex,
     sequence: number,
     done: (ok: boolean) => void,
   ): void {

@@ -6,7 +6,7 @@ interface Segment {
 }
 
 /** Knows which segments there are, and how much of each is still needed. */
-export class Space {
+export class SegmentUsage {
   /** How much of all segments is written, in bytes. */
   used = 0;
   /** The size of all retained records, in bytes. */

@@ -1,5 +1,5 @@
 import type { JetStreamManager } from 'nats';
-import { natsFault } from '../../nats/errors.ts';
+import { fromNatsError } from '../../nats/errors.ts';
 import type { Fill } from '../log.ts';
 
 /** How long to wait before asking an account without a limit again, in milliseconds. */
@@ -62,7 +62,7 @@ export class AccountStore {
       this.stored = (this.storage === 'file' ? storage : memory) + this.appended - appended;
     } catch (error) {
       // Keep the last known figures, and ask again soon.
-      if (natsFault(error, 'asking for the account').code === 'permission') this.askedAt = Infinity;
+      if (fromNatsError(error, 'asking for the account').code === 'permission') this.askedAt = Infinity;
     }
   }
 }

@@ -3,7 +3,7 @@ import { createInbox, headers } from 'nats';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import type { Stream } from './stream-state.ts';
 import type { Append } from '../log.ts';
 
@@ -161,7 +161,7 @@ export class Appender {
       try {
         await this.nats.request(subject, undefined, { headers: head, timeout: ANSWER_MS });
       } catch (error) {
-        const fault = natsFault(error, `appending to ${subject}`);
+        const fault = fromNatsError(error, `appending to ${subject}`);
         // Other errors may be temporary, such as a stream without a leader.
         if (fault.code === 'permission') throw fault;
       }
@@ -207,7 +207,7 @@ export class Appender {
     try {
       this.nats.publish(stream.subjects[append.subject], append.bytes, { reply, headers: head });
     } catch (error) {
-      this.clock.soon(() => this.settle(token, natsFault(error, 'appending'), 0));
+      this.clock.soon(() => this.settle(token, fromNatsError(error, 'appending'), 0));
     }
   }
 
@@ -229,7 +229,7 @@ export class Appender {
       case API.sameIdInFlight:
         return this.resend(token, pending);
       default:
-        this.settle(token, natsFault({ api_error: error }, 'appending'), 0);
+        this.settle(token, fromNatsError({ api_error: error }, 'appending'), 0);
     }
   }
 
@@ -252,7 +252,7 @@ export class Appender {
     } catch (error) {
       if (apiCode(error) !== API.noMessage) {
         // Without the comparison, the fate of the append is unknown, whatever went wrong here.
-        return this.settle(token, undecided(natsFault(error, 'reading').message), 0);
+        return this.settle(token, undecided(fromNatsError(error, 'reading').message), 0);
       }
     }
     const expected = append.expectedOwner ?? 0;

@@ -4,12 +4,12 @@ import { sleep } from '../../std/clock.ts';
 import type { Pool } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import { Allowance } from '../byte-semaphore.ts';
+import { ByteSemaphore } from '../byte-semaphore.ts';
 import { closed, MAX_RECORD_BYTES, refusal } from '../append-errors.ts';
 import { type Appended, Appender } from './appender.ts';
 import type { NatsAccess, NatsRole } from '../../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
-import { API, apiCode, natsFault, openingFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError, openingFault } from '../../nats/errors.ts';
 import { ServerVersions } from '../../nats/versions.ts';
 import type { Given, Link } from './reader.ts';
 import { isStored, StreamReader, WINDOW_BYTES } from './reader.ts';
@@ -91,7 +91,7 @@ export class JetStreamLog implements Log {
   private readonly writing: Link;
   private readonly following: Link;
   private readonly replaying: Link;
-  private readonly replays = new Allowance(REPLAYS_BYTES);
+  private readonly replays = new ByteSemaphore(REPLAYS_BYTES);
   private readonly streams: Stream[];
   private readonly appender: Appender;
   private readonly account: AccountStore;
@@ -175,7 +175,7 @@ export class JetStreamLog implements Log {
   grow(pool: Pool, done: (error: HubError | undefined) => void): void {
     void this.open(pool).then(
       () => done(undefined),
-      (error: unknown) => done(natsFault(error, `opening the logs of the pool ${pool.name}`)),
+      (error: unknown) => done(fromNatsError(error, `opening the logs of the pool ${pool.name}`)),
     );
   }
 
@@ -218,7 +218,7 @@ export class JetStreamLog implements Log {
     try {
       await lend(this.writing.jsm, stream.name, 2 * (append.bytes.length + HEADER_BYTES), this.maxBytes);
     } catch (error) {
-      const { message } = natsFault(error, 'lending it room');
+      const { message } = fromNatsError(error, 'lending it room');
       this.logger.warn(
         { stream: stream.name, error: message },
         'a full stream has no room to settle what it holds',
@@ -287,7 +287,7 @@ export class JetStreamLog implements Log {
     const { name } = this.stream(shard);
     this.writing.jsm.streams.info(name).then(
       ({ state }) => done(undefined, state.last_seq),
-      (error: unknown) => done(natsFault(error, `asking where the stream ${name} ends`), 0),
+      (error: unknown) => done(fromNatsError(error, `asking where the stream ${name} ends`), 0),
     );
   }
 
@@ -386,7 +386,7 @@ export class JetStreamLog implements Log {
     try {
       catalog.owner = (await this.writing.jsm.streams.getMessage(name, { last_by_subj: subjects.owner })).seq;
     } catch (error) {
-      if (apiCode(error) !== API.noMessage) throw natsFault(error, `reading the stream ${name}`);
+      if (apiCode(error) !== API.noMessage) throw fromNatsError(error, `reading the stream ${name}`);
     }
   }
 
@@ -403,7 +403,7 @@ export class JetStreamLog implements Log {
         // The stream is truncated, whether or not NATS says how large it is now.
         await this.refresh(stream).catch(() => {});
       } catch (error) {
-        const { message } = natsFault(error, 'truncating');
+        const { message } = fromNatsError(error, 'truncating');
         this.logger.warn({ shard, error: message }, 'the log was not truncated yet');
         if (this.closing) return;
         this.losses++;
@@ -473,7 +473,7 @@ export class JetStreamLog implements Log {
       const nats = await connectNats({ ...this.options, figures: undefined }, this.options.name, 'writing');
       await nats.close();
     } catch (error) {
-      const { message } = natsFault(error, 'connecting to NATS');
+      const { message } = fromNatsError(error, 'connecting to NATS');
       if (this.complaints.has(message) || this.appender.connected) return;
       this.complaints.add(message);
       this.logger.error({ error: message }, 'NATS is not reached; it is tried again');
@@ -497,7 +497,7 @@ async function patiently<T>(run: () => Promise<T>): Promise<T> {
     try {
       return await run();
     } catch (error) {
-      const fault = natsFault(error, 'opening the log');
+      const fault = fromNatsError(error, 'opening the log');
       if (fault.code !== 'unavailable' || attempt === ATTEMPTS) throw fault;
     }
   }

@@ -4,7 +4,7 @@ import type { Pool } from '../../core/placement/pools.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 
 /** What the streams of a log should look like. */
@@ -135,7 +135,7 @@ async function claim(jsm: JetStreamManager, plan: StreamsPlan): Promise<string> 
     return plan.generation;
   } catch (error) {
     const info = apiCode(error) === API.taken ? await appearing(jsm, plan, shard) : undefined;
-    if (info === undefined) throw natsFault(error, `making the stream ${streamName(plan.prefix, shard)}`);
+    if (info === undefined) throw fromNatsError(error, `making the stream ${streamName(plan.prefix, shard)}`);
     checkMeaning(info, plan);
     return generationOf(info) ?? plan.generation;
   }
@@ -226,7 +226,7 @@ async function find(
     return await jsm.streams.info(name);
   } catch (error) {
     if (apiCode(error) === API.noStream) return undefined;
-    throw natsFault(error, `looking for the stream ${name}`);
+    throw fromNatsError(error, `looking for the stream ${name}`);
   }
 }
 
@@ -237,7 +237,7 @@ async function make(
   try {
     return await jsm.streams.add(wanted);
   } catch (error) {
-    throw natsFault(error, `making the stream ${wanted.name}`);
+    throw fromNatsError(error, `making the stream ${wanted.name}`);
   }
 }
 
@@ -311,7 +311,7 @@ async function strengthen(
   try {
     return await jsm.streams.update(config.name, { ...config, ...wanted, metadata });
   } catch (error) {
-    throw natsFault(error, `upgrading the stream ${config.name}`);
+    throw fromNatsError(error, `upgrading the stream ${config.name}`);
   }
 }
 

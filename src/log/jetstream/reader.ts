@@ -2,10 +2,10 @@ import type { JetStreamManager, Msg, NatsConnection, StoredMsg, StreamState, Sub
 import { createInbox } from 'nats';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { API, apiCode, natsFault } from '../../nats/errors.ts';
+import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import { hedged } from '../../nats/hedged.ts';
 import { answerControl, pushConsumer, pushedOf, SILENCE_MS } from '../../nats/push-consumer.ts';
-import type { Allowance } from '../byte-semaphore.ts';
+import type { ByteSemaphore } from '../byte-semaphore.ts';
 import type { LogReader, Reading, Subject } from '../log.ts';
 
 /** Milliseconds between attempts to create a consumer. */
@@ -32,7 +32,7 @@ export interface StreamReaderOptions {
   /** The connection for readers that are catching up. Their flood of records would delay everything else. */
   readonly replaying: Link;
   /** Limits the bytes in flight on the replaying connection. */
-  readonly replays: Allowance;
+  readonly replays: ByteSemaphore;
   /** Says whether NATS has refused to tell this user about the account. */
   readonly account: { readonly isForbidden: boolean };
   readonly clock: Clock;
@@ -196,7 +196,7 @@ export class StreamReader implements Reading {
     const { following, clock, account } = this.options;
     if (account.isForbidden) return;
     await hedged(clock, () => following.jsm.getAccountInfo()).catch((error: unknown) => {
-      if (natsFault(error, 'asking for the account').code !== 'permission') throw error;
+      if (fromNatsError(error, 'asking for the account').code !== 'permission') throw error;
     });
   }
 
@@ -211,7 +211,7 @@ export class StreamReader implements Reading {
         ),
       );
     }
-    const error = natsFault(cause, `reading the stream ${stream}`);
+    const error = fromNatsError(cause, `reading the stream ${stream}`);
     if (error.code === 'permission') return this.fail(error);
     this.leave();
     this.retry = clock.after(RETRY_MS, () => {

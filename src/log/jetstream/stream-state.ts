@@ -1,5 +1,5 @@
 import type { StreamInfo } from 'nats';
-import { Catalog } from '../file/record-index.ts';
+import { RecordIndex } from '../file/record-index.ts';
 import type { Given, StreamReader } from './reader.ts';
 import { ownerSubject, streamName, tasksSubject } from './provision.ts';
 import type { Log, Replication, Subject } from '../log.ts';
@@ -14,7 +14,7 @@ export class Stream {
   readonly name: string;
   readonly subjects: Readonly<Record<Subject, string>>;
   /** The lengths of records that this process appended or read. */
-  readonly catalog: Catalog;
+  readonly catalog: RecordIndex;
   /** The size in the store of NATS when last asked, plus what has been appended here since. */
   stored: number;
   readonly readers = new Set<StreamReader>();
@@ -34,7 +34,7 @@ export class Stream {
     this.name = streamName(prefix, shard);
     this.subjects = { tasks: tasksSubject(prefix, shard), owner: ownerSubject(prefix, shard) };
     // A stream that has never held a record reports 0 as its first sequence number.
-    this.catalog = new Catalog(Math.max(1, state.first_seq));
+    this.catalog = new RecordIndex(Math.max(1, state.first_seq));
     this.catalog.next = Math.max(this.catalog.first, state.last_seq + 1);
     this.stored = state.bytes;
   }

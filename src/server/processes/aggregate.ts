@@ -3,7 +3,7 @@ import type { DrainStatus } from '../../transport/http/server.ts';
 import type { Capacity } from '../../wire/documents/capacity.ts';
 
 /** The answer of each worker, by number. */
-export type Said<T> = readonly (readonly [index: number, said: T])[];
+export type ChildReplies<T> = readonly (readonly [index: number, said: T])[];
 
 /** The health of a worker, or why it did not answer. */
 export type WorkerHealth =
@@ -17,7 +17,7 @@ export type WorkerHealth =
  * Combines the load of all workers into that of one broker: sums where they make sense, otherwise the highest value.
  * Shards name their worker. There must be at least one answer.
  */
-export function togetherCapacity(broker: string, workers: number, said: Said<Capacity>): Capacity {
+export function aggregateCapacity(broker: string, workers: number, said: ChildReplies<Capacity>): Capacity {
   const documents = said.map(([, document]) => document);
   const sum = (of: (document: Capacity) => number): number =>
     documents.reduce((total, document) => total + of(document), 0);
@@ -51,7 +51,7 @@ export function togetherCapacity(broker: string, workers: number, said: Said<Cap
 }
 
 /** Combines the progress of a drain. Workers that have ended have nothing left. */
-export function togetherDrain(draining: boolean, statuses: readonly DrainStatus[]): DrainStatus {
+export function aggregateDrain(draining: boolean, statuses: readonly DrainStatus[]): DrainStatus {
   const sum = (of: (status: DrainStatus) => number): number =>
     statuses.reduce((total, status) => total + of(status), 0);
   const left = {
@@ -68,9 +68,9 @@ export function togetherDrain(draining: boolean, statuses: readonly DrainStatus[
  * Combines the health of all workers, which must all be live and ready. A worker that is being restarted only affects
  * readiness, because restarting the others would not help it.
  */
-export function togetherHealth(
+export function aggregateHealth(
   whole: { readonly version: string; readonly uptimeMs: number; readonly now: number },
-  said: Said<WorkerHealth>,
+  said: ChildReplies<WorkerHealth>,
 ): Health {
   const { now, version, uptimeMs } = whole;
   const checks = said.flatMap(([index, worker]): HealthCheck[] => {

@@ -3,7 +3,7 @@ import type { Config } from '../../config/schema.ts';
 import { portOf } from '../../config/schema.ts';
 
 /** The part of one worker. */
-export interface Share {
+export interface ChildConfig {
   readonly config: Config;
   /** The port at which clients reach this particular worker; undefined if they are never directed to it. */
   readonly ownPort: number | undefined;
@@ -18,7 +18,7 @@ export function nameOf({ service }: Config): string {
  * Derives the configuration of worker `index`, from 1: a broker with its own name and address. Memory limits of the
  * process are divided among the workers; all other limits apply to each of them.
  */
-export function shareOf(config: Config, index: number): Share {
+export function shareOf(config: Config, index: number): ChildConfig {
   const { workers, service, limits, grpc, cluster } = config;
   const { address } = cluster;
   const part = (bytes: number): number => Math.floor(bytes / workers);

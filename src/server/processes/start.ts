@@ -1,7 +1,7 @@
 import type { Config } from '../../config/schema.ts';
 import { accessWarnings } from '../../auth/warnings.ts';
 import type { HttpSubject } from '../../transport/http/server.ts';
-import { openEntrance } from '../auth.ts';
+import { createAuth } from '../auth.ts';
 import type { HttpPorts } from '../http.ts';
 import { openHttp, watchCertificates } from '../http.ts';
 import { Exposition } from '../../obs/exposition.ts';
@@ -15,7 +15,7 @@ import { forks } from './fork.ts';
 import type { Ready } from './messages.ts';
 import { nameOf } from './child-config.ts';
 import { Supervisor } from './supervisor.ts';
-import { togetherCapacity, togetherDrain, togetherHealth } from './aggregate.ts';
+import { aggregateCapacity, aggregateDrain, aggregateHealth } from './aggregate.ts';
 import type { WorkerHealth } from './aggregate.ts';
 
 /** Several brokers that look like one from outside. */
@@ -46,7 +46,7 @@ export async function startWorkers(
 ): Promise<Workers> {
   const id = `${nameOf(config)}-${random.token(3)}`;
   const metrics = new Metrics({ clock, taskTypes: config.metrics.taskTypes });
-  const entrance = openEntrance(config, { clock, logger, metrics });
+  const entrance = createAuth(config, { clock, logger, metrics });
   const tls = watchCertificates(config, logger, metrics);
   const probe = new NodeProcess(clock);
   const supervisor = new Supervisor({
@@ -82,7 +82,10 @@ export async function startWorkers(
   };
   const open = async (): Promise<readonly [Ready, HttpPorts]> => {
     const [first] = await supervisor.start();
-    return [first!, await openHttp(config, { subject, logger, door: entrance.door, tls, threshold: shared })];
+    return [
+      first!,
+      await openHttp(config, { subject, logger, access: entrance.access, tls, threshold: shared }),
+    ];
   };
   const [{ grpcPort, durability }, http] = await open().catch(async (error: unknown) => {
     await supervisor.stop();
@@ -120,7 +123,7 @@ function subjectOf(supervisor: Supervisor, { id, since, version, workers, own }:
         ),
       );
       const now = clock.now();
-      return togetherHealth({ version, uptimeMs: now - since, now }, said);
+      return aggregateHealth({ version, uptimeMs: now - since, now }, said);
     },
     metrics: {
       contentType: own.contentType,
@@ -133,12 +136,12 @@ function subjectOf(supervisor: Supervisor, { id, since, version, workers, own }:
     capacity: async () => {
       const said = await supervisor.askAll('capacity');
       if (said.length === 0) throw new HubError('unavailable', 'no worker serves now; try again');
-      return togetherCapacity(id, workers, said);
+      return aggregateCapacity(id, workers, said);
     },
     drain: {
       status: async () => {
         const said = await supervisor.askAll('drainStatus');
-        return togetherDrain(
+        return aggregateDrain(
           supervisor.draining,
           said.map(([, status]) => status),
         );

@@ -5,7 +5,7 @@
  * A plain Map that drops its oldest key for each new one would do the same, but far more slowly: to find the oldest
  * key, it has to skip every entry deleted since it last grew, which can be thousands each time.
  */
-export class RecentKeys<Value> {
+export class BoundedCache<Value> {
   private readonly least: number;
   private readonly weigh: (value: Value) => number;
   /** The weight of the newer ones. */

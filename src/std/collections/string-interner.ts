@@ -4,7 +4,7 @@
  * The tables of a shard store the id (4 bytes) instead of the string. Ids start at 0 and freed ids are reused first, so
  * arrays that are indexed by id stay small.
  */
-export class Names {
+export class StringInterner {
   private readonly ids = new Map<string, number>();
   private readonly texts: string[] = [];
   /** The number of references by id; 0 means that the id is free. */

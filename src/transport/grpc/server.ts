@@ -12,7 +12,7 @@ import { Guard } from '../../grpc/guard.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
 import { secureContext } from '../tls/certificates.ts';
-import { endDisowned } from '../tls/close-untrusted.ts';
+import { closeUntrusted } from '../tls/close-untrusted.ts';
 import { statusOf } from '../../obs/internal-errors.ts';
 import { cantListen } from '../listen.ts';
 import type { TlsSource } from '../tls/reloader.ts';
@@ -54,7 +54,7 @@ export interface GrpcParts {
 const AGE_SPREAD = 0.1;
 
 /** The gRPC port. It serves the given services, and a {@link Guard} limits its connections. */
-export class GrpcEdge {
+export class GrpcServer {
   private readonly options: GrpcOptions;
   private readonly parts: GrpcParts;
   private readonly guard: Guard;
@@ -186,7 +186,7 @@ export class GrpcEdge {
       handshakeTimeout: this.options.handshakeTimeoutMs,
     });
     tls.watch((material) => server.setSecureContext(secureContext(material)));
-    endDisowned(server, tls);
+    closeUntrusted(server, tls);
     server.on('secureConnection', (socket) => {
       if (socket.alpnProtocol === 'h2') return this.serve(socket);
       this.parts.counts.broken('protocol');

@@ -16,12 +16,12 @@ import { readPlacement } from '../../wire/documents/cluster-documents.ts';
 import { writePlacementDocument } from '../../wire/documents/placement-document.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 import type { Credentials } from '../../auth/authenticator.ts';
-import type { Admission, Door } from '../../auth/access-control.ts';
+import type { Caller, AccessControl } from '../../auth/access-control.ts';
 import { promised } from '../../auth/access-control.ts';
 import { secureContext } from '../tls/certificates.ts';
 import { healthDocument } from '../../api/admin/health.ts';
 import type { Health, HealthCheck } from '../../api/admin/health.ts';
-import { endDisowned } from '../tls/close-untrusted.ts';
+import { closeUntrusted } from '../tls/close-untrusted.ts';
 import { cantListen } from '../listen.ts';
 import { isProxied } from '../local-caller.ts';
 import type { TlsSource } from '../tls/reloader.ts';
@@ -60,7 +60,7 @@ export interface HttpParts extends HttpSubject {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Authenticates callers, and knows their rights. */
-  readonly door: Pick<Door, 'enterWith' | 'audit'>;
+  readonly access: Pick<AccessControl, 'enterWith' | 'audit'>;
   /** Whether metrics and capacity can be read without credentials. */
   readonly publicMetrics: boolean;
   /** The log level, which can be changed here. */
@@ -89,7 +89,7 @@ export interface HttpOptions {
   readonly tls?: TlsSource | undefined;
 }
 
-interface Answer {
+interface HttpResponse {
   readonly status: number;
   readonly body: string;
   readonly headers?: OutgoingHttpHeaders;
@@ -98,14 +98,14 @@ interface Answer {
 /** The right that a resource requires; `public` requires none. */
 type Scope = 'public' | 'metrics' | 'drain' | 'getPlacement' | 'setPlacement' | 'logLevel';
 
-interface Resource {
+interface Route {
   readonly scope: Scope;
   /** The right required by methods that change something, if it is a different one. */
   readonly changes?: Scope;
   /** Whether the answer depends on the caller's rights, so that a token is read even while the resource is public. */
   readonly hasPrivateParts?: boolean;
   readonly methods: Readonly<
-    Record<string, (body: Buffer, caller: Admission | undefined) => Answer | Promise<Answer>>
+    Record<string, (body: Buffer, caller: Caller | undefined) => HttpResponse | Promise<HttpResponse>>
   >;
 }
 
@@ -135,10 +135,10 @@ const STATUS: Readonly<Partial<Record<ErrorCode, number>>> = {
  * Errors are JSON: `{"error": {"code", "message"}}`. Only the method and the path of a request matter and, for some
  * changes, its body.
  */
-export class HttpEdge {
+export class HttpServer {
   readonly #parts: HttpParts;
   readonly #options: HttpOptions;
-  readonly #resources: ReadonlyMap<string, Resource>;
+  readonly #resources: ReadonlyMap<string, Route>;
   readonly #server: Server;
   #closing = false;
 
@@ -190,7 +190,7 @@ export class HttpEdge {
     const shown = headers['x-request-id'];
     const id = typeof shown === 'string' && REQUEST_ID.test(shown) ? shown : newId();
     const about = logger.child({ request: id, method, path: request.url?.split('?', 1)[0] });
-    let answer: Answer;
+    let answer: HttpResponse;
     try {
       answer = await this.#answer(request);
     } catch (error) {
@@ -209,7 +209,7 @@ export class HttpEdge {
     response.end(answer.body);
   }
 
-  async #answer(request: IncomingMessage): Promise<Answer> {
+  async #answer(request: IncomingMessage): Promise<HttpResponse> {
     const path = request.url?.split('?', 1)[0] ?? '';
     const resource = this.#resources.get(path);
     if (resource === undefined) {
@@ -227,14 +227,14 @@ export class HttpEdge {
       return refusal(405, 'unimplemented', `use ${allow.join(', ')}`, { allow: allow.join(', ') });
     }
     const needed = method === 'GET' ? scope : changes;
-    const admission = await this.#admit(request, needed, `${method} ${path}`, resource.hasPrivateParts);
+    const caller = await this.#admit(request, needed, `${method} ${path}`, resource.hasPrivateParts);
     const body = await bodyWithin(request, this.#options.maxBodyBytes);
     if (body === undefined) {
       return refusal(413, 'exhausted', 'the body is larger than http.maxBodyBytes', { connection: 'close' });
     }
-    if (!admission || method === 'GET') return handle(body, admission);
-    return this.#parts.door.audit.during(admission.actor, needed, `${method} ${path}`, () =>
-      handle(body, admission),
+    if (!caller || method === 'GET') return handle(body, caller);
+    return this.#parts.access.audit.during(caller.actor, needed, `${method} ${path}`, () =>
+      handle(body, caller),
     );
   }
 
@@ -244,26 +244,26 @@ export class HttpEdge {
     scope: Scope,
     action: string,
     hasPrivateParts = false,
-  ): Promise<Admission | undefined> {
+  ): Promise<Caller | undefined> {
     const isPublic = scope === 'public' || (scope === 'metrics' && this.#parts.publicMetrics);
     if (!isPublic) return this.#authorize(request, scope, action);
     if (!hasPrivateParts || request.headers.authorization === undefined) return undefined;
     return this.#authorize(request, scope, action).catch(() => undefined);
   }
 
-  async #authorize(request: IncomingMessage, scope: Scope, action: string): Promise<Admission> {
-    const { door } = this.#parts;
+  async #authorize(request: IncomingMessage, scope: Scope, action: string): Promise<Caller> {
+    const { access } = this.#parts;
     const { remoteAddress = '', remotePort = 0 } = request.socket;
     const shown = credentials(request);
-    const admission = await promised<Admission>((done) =>
-      door.enterWith(shown, `${remoteAddress}:${remotePort}`, action, done),
+    const caller = await promised<Caller>((done) =>
+      access.enterWith(shown, `${remoteAddress}:${remotePort}`, action, done),
     );
-    admission.require({ does: 'admin', to: scope }, '');
-    return admission;
+    caller.require({ verb: 'admin', resource: scope }, '');
+    return caller;
   }
 }
 
-function failure(logger: Logger, error: unknown): Answer {
+function failure(logger: Logger, error: unknown): HttpResponse {
   const { code, message } = toHubError(error);
   const status = STATUS[code] ?? 500;
   if (status === 500) logger.error({ error }, 'an HTTP request failed');
@@ -278,8 +278,8 @@ function resources({
   placement,
   logger,
   threshold,
-}: HttpParts): ReadonlyMap<string, Resource> {
-  const check = (verdict: HealthCheck['concerns']): Resource => ({
+}: HttpParts): ReadonlyMap<string, Route> {
+  const check = (verdict: HealthCheck['concerns']): Route => ({
     scope: 'public',
     methods: {
       GET: async () => {
@@ -288,7 +288,7 @@ function resources({
       },
     },
   });
-  return new Map<string, Resource>([
+  return new Map<string, Route>([
     ['/healthz', check('life')],
     ['/readyz', check('readiness')],
     ['/health', check('life')],
@@ -313,7 +313,8 @@ function resources({
         methods: {
           GET: async (_body, caller) => {
             const seesNames =
-              caller?.names.isDefault === true && caller.rights.may({ does: 'admin', to: 'listMailboxes' });
+              caller?.names.isDefault === true &&
+              caller.permissions.may({ verb: 'admin', resource: 'listMailboxes' });
             const report = await capacity();
             return { status: 200, body: writeCapacity(seesNames ? report : withoutMailboxNames(report)) };
           },
@@ -430,7 +431,7 @@ function newTlsServer(
     serve,
   );
   tls.watch((material) => server.setSecureContext(secureContext(material)));
-  endDisowned(server, tls);
+  closeUntrusted(server, tls);
   return server;
 }
 
@@ -468,7 +469,7 @@ function bodyWithin(request: IncomingMessage, limit: number): Promise<Buffer | u
   });
 }
 
-function json(status: number, value: object): Answer {
+function json(status: number, value: object): HttpResponse {
   return { status, body: JSON.stringify(value) };
 }
 
@@ -477,6 +478,6 @@ function refusal(
   code: ErrorCode,
   message: string,
   headers: OutgoingHttpHeaders = {},
-): Answer {
+): HttpResponse {
   return { ...json(status, { error: { code, message } }), headers };
 }

@@ -7,7 +7,7 @@ import type { TlsSource } from './reloader.ts';
  * Closes connections whose client certificate is no longer signed by any authority, whenever the authorities change.
  * Checking only new handshakes would let somebody with a stolen certificate stay connected forever.
  */
-export function endDisowned(server: Server, tls: TlsSource): void {
+export function closeUntrusted(server: Server, tls: TlsSource): void {
   const open = new Set<TLSSocket>();
   server.on('secureConnection', (socket) => {
     if (!socket.authorized) return;

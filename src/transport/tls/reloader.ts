@@ -16,7 +16,7 @@ export interface TlsSource {
   watch(changed: (material: TlsMaterial) => void): void;
 }
 
-/** The dependencies of a {@link CertificateWatch}. */
+/** The dependencies of a {@link CertificateReloader}. */
 export interface CertificateWatchOptions {
   readonly files: TlsFiles;
   readonly clientCertificates: ClientCertificates;
@@ -36,7 +36,7 @@ export interface CertificateWatchOptions {
  * and the refusal logged, if they are still the same at the next check. The previous certificates stay in use. Refused
  * ones are tried again at each check, because they may not be valid yet.
  */
-export class CertificateWatch implements TlsSource {
+export class CertificateReloader implements TlsSource {
   readonly clientCertificates: ClientCertificates;
   private readonly options: CertificateWatchOptions;
   private readonly listeners: ((material: TlsMaterial) => void)[] = [];

@@ -7,7 +7,7 @@ const NOTHING = Buffer.alloc(0);
  * Reads what another broker wrote with `ByteWriter`, from `bytes[at, end)`. An object can be reused. Nothing outside
  * that range is ever read; an attempt throws HubError `corrupt`.
  */
-export class SpanReader {
+export class BoundedReader {
   bytes: Buffer = NOTHING;
   at = 0;
   end = 0;

@@ -24,7 +24,7 @@ type Rules = (Rule | undefined)[];
  * types, text is UTF-8, and lengths are correct. This must be done before bytes are passed on unchanged, because a
  * malformed message would end the stream of everyone who receives it.
  */
-export class WellFormed {
+export class MessageValidator {
   private readonly rules: Rules;
   private readonly scanners: Scanner[] = [];
 

@@ -72,7 +72,7 @@ const VitalsSchema = z
   })
   .readonly();
 
-const PulseSchema = z
+const HeartbeatSchema = z
   .object({
     id: name,
     n: count,
@@ -88,7 +88,7 @@ const WantSchema = z.object({ shard: count, by: name, revision: count }).readonl
 export type MemberDocument = z.output<typeof MemberSchema>;
 
 /** What each broker regularly tells all others. */
-export interface Pulse extends z.output<typeof PulseSchema> {
+export interface Heartbeat extends z.output<typeof HeartbeatSchema> {
   /** Increases with every pulse of this broker. */
   readonly n: number;
   /** Whether the broker is stopping, so that others need not wait until they miss it. */
@@ -148,13 +148,13 @@ export function readPlacement(text: string): PlacementRules {
 }
 
 /** Writes a pulse for the bus, as JSON. */
-export function writePulse(pulse: Pulse): Buffer {
+export function writePulse(pulse: Heartbeat): Buffer {
   return Buffer.from(JSON.stringify(pulse));
 }
 
 /** @throws HubError `invalid` if the bytes are not a pulse. */
-export function readPulse(bytes: Buffer): Pulse {
-  return read('pulse', PulseSchema, bytes.toString('utf8'));
+export function readPulse(bytes: Buffer): Heartbeat {
+  return read('pulse', HeartbeatSchema, bytes.toString('utf8'));
 }
 
 /** Writes a want for the bus, as JSON. */

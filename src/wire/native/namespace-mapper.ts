@@ -75,14 +75,14 @@ const ERROR = 9;
  * Incoming names must not include a namespace, so nobody can address anyone in another one. Outgoing names never
  * include one. Names in the default namespace stay the same.
  */
-export class Names {
-  private static readonly plain = new Names(DEFAULT_NAMESPACE);
+export class NamespaceMapper {
+  private static readonly plain = new NamespaceMapper(DEFAULT_NAMESPACE);
   // Shared by all namespaces, of which there may be thousands.
   private static readonly scanner = new Scanner();
   private static readonly writer = new ByteWriter(1024);
   private static readonly known = new TextCache(65_536);
-  private static readonly addresses = new CheckedText('task.to', checkAddress, Names.known);
-  private static readonly requesters = new CheckedText('task.requester', checkAgentId, Names.known);
+  private static readonly addresses = new CheckedText('task.to', checkAddress, NamespaceMapper.known);
+  private static readonly requesters = new CheckedText('task.requester', checkAgentId, NamespaceMapper.known);
   /** '' is the default namespace. */
   readonly namespace: string;
   private readonly mark: string;
@@ -93,12 +93,12 @@ export class Names {
   }
 
   /** The translator for that namespace. */
-  static of(namespace: string): Names {
-    return namespace === DEFAULT_NAMESPACE ? Names.plain : new Names(namespace);
+  static of(namespace: string): NamespaceMapper {
+    return namespace === DEFAULT_NAMESPACE ? NamespaceMapper.plain : new NamespaceMapper(namespace);
   }
 
   get isDefault(): boolean {
-    return this === Names.plain;
+    return this === NamespaceMapper.plain;
   }
 
   /**
@@ -106,7 +106,7 @@ export class Names {
    *
    * @throws HubError `invalid`, naming `field`, if `name` already includes a namespace.
    */
-  enter(name: string, field: string): string {
+  qualify(name: string, field: string): string {
     if (name.includes(NAMESPACE_MARK)) {
       throw new HubError('invalid', `${field}: must be Unicode text without control characters`, { field });
     }
@@ -114,7 +114,7 @@ export class Names {
   }
 
   /** The name as it is in this namespace. */
-  leave(name: string): string {
+  unqualify(name: string): string {
     return !this.isDefault && isIn(this.namespace, name) ? bareName(name) : name;
   }
 
@@ -129,9 +129,9 @@ export class Names {
     return new HubError(error.code, this.words(error.message), error);
   }
 
-  /** Translates the names in a request or a frame in place. @throws HubError like {@link enter}. */
+  /** Translates the names in a request or a frame in place. @throws HubError like {@link qualify}. */
   entering<T>(message: T): T {
-    if (isMessage(message)) change(message, 'name', (name, field) => this.enter(name, field));
+    if (isMessage(message)) change(message, 'name', (name, field) => this.qualify(name, field));
     return message;
   }
 
@@ -147,7 +147,7 @@ export class Names {
     if (!schema) return message;
     // Copied, because parts of the message may be stored elsewhere.
     const said = this.isDefault ? message : clone(schema, message);
-    change(said, 'name', (name) => this.own(this.leave(name)));
+    change(said, 'name', (name) => this.own(this.unqualify(name)));
     if (!this.isDefault) change(said, 'words', (text) => this.words(text));
     return said as T;
   }
@@ -159,7 +159,7 @@ export class Names {
    * @throws HubError `invalid`, naming the field, if a name is invalid or the message is malformed.
    */
   enterTask(bytes: Uint8Array, start: number, end: number, writer: ByteWriter): void {
-    const { scanner, addresses, requesters } = Names;
+    const { scanner, addresses, requesters } = NamespaceMapper;
     let to: string | undefined;
     let requester: string | undefined;
     let rest = start;
@@ -186,7 +186,7 @@ export class Names {
    * bytes are valid until the next call, for whichever namespace that is.
    */
   leaveBody(bytes: Uint8Array, start: number, end: number, isResult: boolean): Buffer {
-    const { scanner, writer, known } = Names;
+    const { scanner, writer, known } = NamespaceMapper;
     const names = isResult ? RESULT_NAMES : TASK_NAMES;
     writer.clear();
     let rest = start;
@@ -199,7 +199,7 @@ export class Names {
       const text = isName
         ? known.get(bytes, scanner.start, scanner.stop)
         : textOf(asBuffer(bytes), scanner.start, scanner.stop);
-      field(writer, scanner.field, isName ? this.leave(text) : this.words(text));
+      field(writer, scanner.field, isName ? this.unqualify(text) : this.words(text));
     }
     writer.bytes(bytes, rest, end);
     return writer.written();

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { asBuffer, ByteWriter, textOf } from '../codec/bytes.ts';
 import type { Ranges } from './client-frame.ts';
 import { varintSize } from './client-frame.ts';
-import type { EchoScan } from './task-scan.ts';
+import type { ResultFieldsScan } from './task-scan.ts';
 
 /** What a result says, apart from the payload and the fields that it repeats from its task. */
 export interface ResultEnding {
@@ -75,7 +75,7 @@ export function encodeResult(facts: ResultFacts, answer: ResultPayload | undefin
 export function writeResult(
   writer: ByteWriter,
   task: Uint8Array,
-  echo: EchoScan,
+  echo: ResultFieldsScan,
   ending: ResultEnding,
   answer: ResultPayload | undefined,
 ): void {

@@ -4,7 +4,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { HubError } from '../../std/errors.ts';
 import { asBuffer } from '../codec/bytes.ts';
 import { decode } from '../codec/decode.ts';
-import { WellFormed } from '../codec/validator.ts';
+import { MessageValidator } from '../codec/validator.ts';
 
 /** The requests of a method, or `Buffer` if it is one of `Raw`, whose bytes are passed through. */
 export type RequestOf<
@@ -89,7 +89,7 @@ export function received<T>(request: T): T {
 
 function decodedMethod(method: DescMethod): MethodDefinition<unknown, unknown> {
   const { input, output } = method;
-  const form = new WellFormed(input);
+  const form = new MessageValidator(input);
   return {
     path: pathOf(method),
     ...streams(method),
@@ -112,7 +112,7 @@ function encoder<Desc extends DescMessage>(schema: Desc): (message: unknown) => 
   return (message) => asBuffer(toBinary(schema, message as MessageShape<Desc>));
 }
 
-function decodeRequest(schema: DescMessage, form: WellFormed, bytes: Uint8Array): unknown {
+function decodeRequest(schema: DescMessage, form: MessageValidator, bytes: Uint8Array): unknown {
   try {
     const message = decode(schema, bytes);
     // The decoder ignores wrong wire types, and would read something else from the bytes.

@@ -322,7 +322,7 @@ export function rehashed(word: number, from: string, to: string): number {
 }
 
 /** The fields of a task that are rarely needed: when it fails or ends, or when somebody looks at it. */
-export interface TaskFacts {
+export interface TaskFields {
   readonly id: string;
   readonly to: string;
   readonly type: string;
@@ -337,8 +337,8 @@ export interface TaskFacts {
   readonly ttlMs: number;
 }
 
-/** Reads {@link TaskFacts} from a serialized task, which was checked when it was accepted. */
-export function taskFacts(bytes: Uint8Array): TaskFacts {
+/** Reads {@link TaskFields} from a serialized task, which was checked when it was accepted. */
+export function taskFacts(bytes: Uint8Array): TaskFields {
   const scanner = new Scanner();
   const facts = {
     id: '',
@@ -373,7 +373,7 @@ export function taskFacts(bytes: Uint8Array): TaskFacts {
 }
 
 /** Finds the fields of a serialized task that matter for its result. A single object is reused for all tasks. */
-export class EchoScan {
+export class ResultFieldsScan {
   idStart = 0;
   idEnd = 0;
   typeStart = 0;

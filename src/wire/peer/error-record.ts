@@ -1,6 +1,6 @@
 import { ERRORS, HubError } from '../../std/errors.ts';
 import type { ByteWriter } from '../codec/bytes.ts';
-import type { SpanReader } from '../codec/bounded-reader.ts';
+import type { BoundedReader } from '../codec/bounded-reader.ts';
 import { codeOf, detailsOf } from '../native/status.ts';
 
 /**
@@ -16,7 +16,7 @@ export function writeError(writer: ByteWriter, error: HubError): void {
 }
 
 /** Reads an error that {@link writeError} wrote. @throws HubError `corrupt` if there is none. */
-export function readError(reader: SpanReader): HubError {
+export function readError(reader: BoundedReader): HubError {
   const code = codeOf(reader.u8());
   const retryAfterMs = reader.u32();
   const message = reader.longText();

@@ -1,5 +1,5 @@
 import type { ByteWriter } from '../codec/bytes.ts';
-import { SpanReader } from '../codec/bounded-reader.ts';
+import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /**
  * The version of messages on a link between two brokers. Their format, little-endian, is `u8 version | u8 kind | u8
@@ -62,7 +62,7 @@ export class LinkHead implements LinkName {
   sender = '';
   /** The position at which the body begins. */
   body = 0;
-  private readonly reader = new SpanReader('a message on a link');
+  private readonly reader = new BoundedReader('a message on a link');
 
   /** @throws HubError `corrupt` if this is not a message on a link, or of another version. */
   read(message: Uint8Array): void {

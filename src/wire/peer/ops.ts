@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../codec/bytes.ts';
 import type { LeaseName } from '../native/lease.ts';
 import { Lease, LEASE_BYTES, writeLease } from '../native/lease.ts';
-import { SpanReader } from '../codec/bounded-reader.ts';
+import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /** The destination of operations. */
 export interface OpsSink {
@@ -44,12 +44,12 @@ export class OpsWriter {
 
 /** Reads what an {@link OpsWriter} wrote. An object can be reused. */
 export abstract class OpsReader<Visitor> {
-  protected readonly reader: SpanReader;
+  protected readonly reader: BoundedReader;
   private readonly known = new Lease();
 
   /** `what` describes the data in error messages. */
   constructor(what: string) {
-    this.reader = new SpanReader(what);
+    this.reader = new BoundedReader(what);
   }
 
   /**

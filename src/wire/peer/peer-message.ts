@@ -1,7 +1,7 @@
 import type { HubError } from '../../std/errors.ts';
 import { ByteWriter } from '../codec/bytes.ts';
 import { readError, writeError } from './error-record.ts';
-import { SpanReader } from '../codec/bounded-reader.ts';
+import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /**
  * The version of messages between brokers, which are little-endian. A question is `u8 version | u32 start | u32 call |
@@ -87,13 +87,13 @@ function begin(writer: ByteWriter, start: number, call: number): void {
   writer.u32(call);
 }
 
-function open(message: Uint8Array, what: string): SpanReader {
-  const reader = new SpanReader(`${what} of another broker`);
+function open(message: Uint8Array, what: string): BoundedReader {
+  const reader = new BoundedReader(`${what} of another broker`);
   reader.open(message, 0, message.length);
   if (reader.u8() !== VERSION) throw reader.corrupt('has an unknown version');
   return reader;
 }
 
-function rest(reader: SpanReader): Buffer {
+function rest(reader: BoundedReader): Buffer {
   return reader.bytes.subarray(reader.at, reader.end);
 }

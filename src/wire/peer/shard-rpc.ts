@@ -1,5 +1,5 @@
 import { ByteWriter } from '../codec/bytes.ts';
-import { SpanReader } from '../codec/bounded-reader.ts';
+import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /** A question or an answer between brokers, with the shards that it concerns. */
 export interface ShardQuestionParts {
@@ -22,7 +22,7 @@ export function writeShardQuestion(shards: readonly number[], body: Uint8Array):
  * @throws HubError `corrupt` if the bytes end too early.
  */
 export function readShardQuestion(bytes: Buffer): ShardQuestionParts {
-  const reader = new SpanReader('a question of another broker');
+  const reader = new BoundedReader('a question of another broker');
   reader.open(bytes, 0, bytes.length);
   const shards: number[] = [];
   for (let left = reader.u16(); left > 0; left--) shards.push(reader.u16());

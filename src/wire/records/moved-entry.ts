@@ -1,4 +1,4 @@
-import type { Death } from '../../core/shard/state.ts';
+import type { DeadLetterInfo } from '../../core/shard/state.ts';
 import { DEATHS } from '../../core/shard/state.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
@@ -16,7 +16,7 @@ export interface MovedTask {
   readonly notBefore: number;
   readonly deadline: number;
   /** Only for dead letters. */
-  readonly death: Death | undefined;
+  readonly death: DeadLetterInfo | undefined;
 }
 
 /**

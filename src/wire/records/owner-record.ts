@@ -27,7 +27,7 @@ const HEADER = 23;
 const EPOCH_FLAG = 1;
 
 /** A parcel that is being written to the log. */
-export interface Posting {
+export interface OutboxMessageFields {
   readonly destination: number;
   readonly number: number;
   readonly mailbox: string;
@@ -90,7 +90,7 @@ export interface OwnerOperations {
   /** Creates a copy of the entry for each mailbox. The copies are the tasks 0, 1, … of this record. */
   fanout(mailboxes: readonly string[], type: string, entry: Uint8Array): void;
   copy(task: CopiedTask, entry: Uint8Array): void;
-  post(posting: Posting): void;
+  post(posting: OutboxMessageFields): void;
   forwarded(destination: number, upTo: number): void;
   /** The task was delivered through a service without acknowledgements. A result may follow. */
   expect(id: string, mailbox: string, type: string, requester: string): void;
@@ -274,7 +274,7 @@ export class OwnerRecordWriter implements OwnerOperations {
     this.entry(entry);
   }
 
-  post({ destination, number, mailbox, type, entry }: Posting): void {
+  post({ destination, number, mailbox, type, entry }: OutboxMessageFields): void {
     this.postHead(destination, number, mailbox, type);
     this.entry(entry);
   }

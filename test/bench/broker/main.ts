@@ -1,6 +1,6 @@
 import { loadConfig } from '../../../src/config/load.ts';
-import type { Embedded } from '../../../src/server/server.ts';
-import { startEmbedded } from '../../../src/server/server.ts';
+import type { RunningServer } from '../../../src/server/server.ts';
+import { startServer } from '../../../src/server/server.ts';
 import { tuneV8 } from '../../../src/std/system.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { answer } from '../child.ts';
@@ -9,7 +9,7 @@ import { UsageProbe } from '../usage.ts';
 
 /** The broker that is measured, alone in its process. */
 const probe = new UsageProbe();
-let hub: Embedded | undefined;
+let hub: RunningServer | undefined;
 let startedWith: Readonly<Record<string, string>> = {};
 
 const logger: Logger = {
@@ -25,7 +25,7 @@ const calls = {
   async start(flags: Readonly<Record<string, string>>): Promise<{ grpc: number; http: number }> {
     const { config } = loadConfig({ env: {}, flags: { 'grpc-port': '0', 'http-port': '0', ...flags } });
     const isFirst = hub === undefined;
-    hub = await startEmbedded(config, logger);
+    hub = await startServer(config, logger);
     void hub.failed.then((error) => {
       console.error('the broker has failed:', error);
       process.exit(1);

@@ -1,4 +1,4 @@
-import { Breaker } from '../../../src/cli/bench/fault-proxy.ts';
+import { FaultProxy } from '../../../src/cli/bench/fault-proxy.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 
@@ -14,14 +14,14 @@ export class Fleet {
   private readonly finished = Promise.withResolvers<void>();
   private readonly busy = Promise.withResolvers<void>();
   private back = Promise.withResolvers<void>();
-  private breaker!: Breaker;
+  private breaker!: FaultProxy;
   private hub!: Hub;
   /** How many tasks were taken from its agents. */
   aborted = 0;
 
   /** Resolves when all are attached. */
   async start({ port, mailboxes }: Agents): Promise<void> {
-    this.breaker = await Breaker.start('127.0.0.1', port);
+    this.breaker = await FaultProxy.start('127.0.0.1', port);
     this.hub = await connect({
       address: this.breaker.address,
       logger: false,

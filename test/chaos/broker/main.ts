@@ -3,11 +3,11 @@
  * after garbage collections. Runs with --expose-gc and an IPC channel; its argument is the configuration.
  */
 import { configSchema } from '../../../src/config/schema.ts';
-import { startEmbedded } from '../../../src/server/server.ts';
+import { startServer } from '../../../src/server/server.ts';
 import { silent } from '../../../src/std/logger.ts';
 
 const config = configSchema(8 * 2 ** 30).parse(JSON.parse(process.argv[2] ?? '{}'));
-const { broker, grpcPort } = await startEmbedded(config, silent);
+const { broker, grpcPort } = await startServer(config, silent);
 
 process.on('message', (asked) => {
   if (asked === 'sessions') return process.send?.({ sessions: broker.sessions.size });

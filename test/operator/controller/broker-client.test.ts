@@ -3,7 +3,7 @@ import http from 'node:http';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import { HttpPods } from '../../../operator/controller/broker-client.ts';
+import { HttpBrokerClient } from '../../../operator/controller/broker-client.ts';
 import { Authority } from '../../support/authority.ts';
 
 const DRAINED = { state: 'drained', sessions: 0, activeTasks: 0 };
@@ -26,7 +26,7 @@ function ask(ca: string): Promise<unknown> {
   const { port } = broker.address() as AddressInfo;
   const tls = { ca, serverName: 'hub' };
   const address = { ip: '127.0.0.1', port, token: 'token', tls };
-  return new HttpPods().drainStatus(address, new AbortController().signal);
+  return new HttpBrokerClient().drainStatus(address, new AbortController().signal);
 }
 
 test('a broker is known by the authority of its certificate, or by the certificate if that is all there is', async () => {
@@ -39,7 +39,7 @@ test('a broker that does not answer is said to be late', async () => {
   const silent = http.createServer();
   await once(silent.listen(0, '127.0.0.1'), 'listening');
   const { port } = silent.address() as AddressInfo;
-  const pods = new HttpPods({ timeoutMs: 100 });
+  const pods = new HttpBrokerClient({ timeoutMs: 100 });
   const call = pods.drainStatus({ ip: '127.0.0.1', port, token: undefined }, new AbortController().signal);
   await expect(call).rejects.toThrow('GET /drain: no answer within 0.1 s');
   silent.close();

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import { Answers } from '../../../operator/controller/broker-reports.ts';
-import type { Pods } from '../../../operator/controller/broker-client.ts';
+import { BrokerReportCache } from '../../../operator/controller/broker-reports.ts';
+import type { BrokerClient } from '../../../operator/controller/broker-client.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { capacity } from '../plan/support.ts';
@@ -10,9 +10,9 @@ test('a broker that tells everybody its load, but takes no orders from us, is kn
   const pods = {
     capacity: () => Promise.resolve(capacity('hub-default-0')),
     drainStatus: () => Promise.reject(refused),
-  } as Partial<Pods> as Pods;
+  } as Partial<BrokerClient> as BrokerClient;
   const asked = [{ uid: 'uid-0', address: { ip: '10.0.0.1', port: 8080, token: 'new' } }];
-  const told = await new Answers(pods, new VirtualClock()).ask(
+  const told = await new BrokerReportCache(pods, new VirtualClock()).ask(
     'agents/hub',
     asked,
     new AbortController().signal,
@@ -31,8 +31,8 @@ test('a broker is asked again after a while, also if the clock was set back, and
         : Promise.resolve(capacity('a'));
     },
     drainStatus: () => Promise.resolve({ state: 'serving', sessions: 0, activeTasks: 0 }),
-  } as Partial<Pods> as Pods;
-  const answers = new Answers(pods, clock);
+  } as Partial<BrokerClient> as BrokerClient;
+  const answers = new BrokerReportCache(pods, clock);
   const ask = async (...uids: string[]) => {
     const address = { ip: '10.0.0.1', port: 8080, token: 'token' };
     const { signal } = new AbortController();

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { brokerClusterCrd } from '../../../operator/api/crd.ts';
 import type { KubeObject } from '../../../operator/api/object.ts';
-import { DefinitionKeeper, keepDefinition } from '../../../operator/controller/crd-installer.ts';
+import { CrdInstaller, keepDefinition } from '../../../operator/controller/crd-installer.ts';
 import { KubeClient } from '../../../operator/kube/client.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock } from '../../../src/std/system.ts';
@@ -59,7 +59,7 @@ test('a definition that somebody has replaced by an older one is put right', asy
 
 test('a definition that could not be updated is tried again until it can, or another operator leads', async () => {
   const [clock, scripted] = [new VirtualClock(), new ScriptedKube()];
-  const keeper = new DefinitionKeeper(scripted, clock, silent);
+  const keeper = new CrdInstaller(scripted, clock, silent);
   const first = keeper.start();
   await scripted.take('get').fail(new Error('down'));
   await first;

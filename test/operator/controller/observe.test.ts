@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { KubeObject } from '../../../operator/api/object.ts';
-import { Answers } from '../../../operator/controller/broker-reports.ts';
+import { BrokerReportCache } from '../../../operator/controller/broker-reports.ts';
 import { Caches } from '../../../operator/controller/caches.ts';
 import { Observer } from '../../../operator/controller/observe.ts';
 import type { Observation } from '../../../operator/controller/observe.ts';
@@ -54,7 +54,7 @@ async function observe(objects: readonly KubeObject[], spec: object = {}): Promi
   const pods = new FakeWorkloads(kube, 'agents');
   const observer = new Observer({
     ...{ kube, caches, clock, random, pods },
-    answers: new Answers(pods, clock),
+    answers: new BrokerReportCache(pods, clock),
     defaultImages: { broker: 'agenthub:1', nats: 'nats:2' },
     nodes: false,
   });

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { mergeConditions } from '../../../operator/plan/status/merge-conditions.ts';
 import { fingerprint } from '../../../operator/plan/resources/hash.ts';
-import { overlay } from '../../../operator/plan/resources/strategic-merge.ts';
+import { strategicMerge } from '../../../operator/plan/resources/strategic-merge.ts';
 import { viewPod } from '../../../operator/plan/pod-view.ts';
 import { parseQuantity } from '../../../operator/plan/quantity.ts';
 import { amount, formatTime, listed, parseTime } from '../../../operator/plan/format.ts';
@@ -68,7 +68,7 @@ describe('what is laid over', () => {
 
   test('merges objects and lists of named things, and replaces the rest', () => {
     expect(
-      overlay(base, {
+      strategicMerge(base, {
         metadata: { labels: { b: '3' } },
         spec: {
           containers: [
@@ -137,8 +137,8 @@ describe('what is laid over', () => {
       ],
     ],
   ])('tells apart what Kubernetes does: %s', (_, list, patch, merged) => {
-    expect(overlay(list, patch)).toEqual(merged);
-    expect(overlay(merged, patch)).toEqual(merged);
+    expect(strategicMerge(list, patch)).toEqual(merged);
+    expect(strategicMerge(merged, patch)).toEqual(merged);
   });
 
   test('removes what is null, and items that say so', () => {
@@ -146,7 +146,7 @@ describe('what is laid over', () => {
       metadata: { labels: { a: null } },
       spec: { containers: [{ name: 'other', $patch: 'delete' }], tolerations: null },
     };
-    expect(overlay(base, patch)).toEqual({
+    expect(strategicMerge(base, patch)).toEqual({
       metadata: { labels: { b: '2' } },
       spec: { containers: [base.spec.containers[0]] },
     });
@@ -154,8 +154,8 @@ describe('what is laid over', () => {
 
   test('changes nothing if it is empty, and never what it is laid over', () => {
     const before = structuredClone(base);
-    expect(overlay(base, {})).toEqual(before);
-    overlay(base, { spec: { containers: [{ name: 'broker', env: null }] } });
+    expect(strategicMerge(base, {})).toEqual(before);
+    strategicMerge(base, { spec: { containers: [{ name: 'broker', env: null }] } });
     expect(base).toEqual(before);
   });
 
@@ -174,8 +174,8 @@ describe('what is laid over', () => {
     const object = fc.dictionary(fc.constantFrom('a', 'b', 'c'), json, { maxKeys: 3 });
     fc.assert(
       fc.property(object, object, (one, other) => {
-        const once = overlay(one, other);
-        expect(overlay(once, other)).toEqual(once);
+        const once = strategicMerge(one, other);
+        expect(strategicMerge(once, other)).toEqual(once);
       }),
     );
   });

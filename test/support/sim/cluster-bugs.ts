@@ -1,26 +1,26 @@
 import { LayoutFollower } from '../../../src/broker/layout.ts';
-import { Mover } from '../../../src/broker/owner/migrator.ts';
-import { Barrier } from '../../../src/broker/remote/takeover-barrier.ts';
-import { Endings } from '../../../src/broker/owner/transitions.ts';
-import { RemoteEdge } from '../../../src/broker/remote/remote-gateway.ts';
+import { Migrator } from '../../../src/broker/owner/migrator.ts';
+import { TakeoverBarrier } from '../../../src/broker/remote/takeover-barrier.ts';
+import { Transitions } from '../../../src/broker/owner/transitions.ts';
+import { RemoteGateway } from '../../../src/broker/remote/remote-gateway.ts';
 import { FencedAppends } from '../../../src/broker/owner/fenced-appends.ts';
 import { Ingress } from '../../../src/broker/ingress/ingress.ts';
 import type { Journal } from '../../../src/broker/owner/journal.ts';
-import { LeaseQueue } from '../../../src/broker/owner/pending-leases.ts';
-import { Parcels } from '../../../src/broker/owner/outbox-writer.ts';
+import { PendingLeases } from '../../../src/broker/owner/pending-leases.ts';
+import { OutboxWriter } from '../../../src/broker/owner/outbox-writer.ts';
 import { Schedules } from '../../../src/broker/owner/schedules.ts';
 import { PendingSettlements } from '../../../src/broker/remote/pending-settlements.ts';
-import { Relay } from '../../../src/broker/remote/relay-client.ts';
+import { RelayClient } from '../../../src/broker/remote/relay-client.ts';
 import { RelayedLeases } from '../../../src/broker/remote/relayed-leases.ts';
-import { Standing } from '../../../src/broker/owner/ownership-check.ts';
-import type { Ticket } from '../../../src/broker/ingress/batch-ack.ts';
-import { Documents } from '../../../src/cluster/metadata-cache.ts';
+import { OwnershipCheck } from '../../../src/broker/owner/ownership-check.ts';
+import type { BatchAck } from '../../../src/broker/ingress/batch-ack.ts';
+import { MetadataCache } from '../../../src/cluster/metadata-cache.ts';
 import { Channel } from '../../../src/cluster/link.ts';
-import { Pulses } from '../../../src/cluster/failure-detector.ts';
+import { FailureDetector } from '../../../src/cluster/failure-detector.ts';
 import type { Cluster } from '../../../src/cluster/cluster.ts';
 import type { Stored } from '../../../src/cluster/store.ts';
-import type { Atlas } from '../../../src/core/placement/shard-map.ts';
-import { Batches } from '../../../src/core/shard/retained-records.ts';
+import type { ShardMap } from '../../../src/core/placement/shard-map.ts';
+import { RetainedRecords } from '../../../src/core/shard/retained-records.ts';
 import { Outbox } from '../../../src/core/shard/outbox.ts';
 import { RecentDuplicates } from '../../../src/core/shard/recent-duplicates.ts';
 import type { Epoch } from '../../../src/core/shard/state.ts';
@@ -97,7 +97,9 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   },
   'a new owner delivers before edges have said what they hold': {
     plant: () =>
-      replace(Barrier, 'raise', (_, __, [, , , passed]: [unknown, unknown, unknown, () => void]) => passed()),
+      replace(TakeoverBarrier, 'raise', (_, __, [, , , passed]: [unknown, unknown, unknown, () => void]) =>
+        passed(),
+      ),
     hint: 12,
     plan: only(
       { crash: 1 },
@@ -114,7 +116,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   },
   'a shard is handed over without its youngest leases': {
     plant: () =>
-      replace(LeaseQueue, 'take', (_, original, [until, most, visit]: unknown[]) =>
+      replace(PendingLeases, 'take', (_, original, [until, most, visit]: unknown[]) =>
         original(until, most, until === Infinity ? () => {} : visit),
       ),
     hint: 2,
@@ -142,14 +144,14 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     hint: 5,
   },
   'leases that an owner gave to its own sessions are forgotten when it is replaced': {
-    plant: () => replace(Relay, 'hold', () => undefined),
+    plant: () => replace(RelayClient, 'hold', () => undefined),
     hint: 2,
   },
   'an incarnation that was replaced is accepted, and the one that counts does not object': {
     plant: () =>
       together(
         replace(
-          RemoteEdge,
+          RemoteGateway,
           'session',
           (
             self: { options: { sessions: { get(id: string): object | undefined } } },
@@ -160,7 +162,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
             original(ref, { ...told, incarnation: Math.max(told.incarnation, known?.incarnation ?? 0) });
           },
         ),
-        replace(Relay, 'comeBack', () => undefined),
+        replace(RelayClient, 'comeBack', () => undefined),
       ),
     hint: 4,
     plan: only(
@@ -174,7 +176,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     plan: LOST_TAILS,
   },
   'results are numbered from where a log ends that has lost its tail': {
-    plant: () => replace(Parcels, 'next', (_, original, [destination]) => original(destination, 0)),
+    plant: () => replace(OutboxWriter, 'next', (_, original, [destination]) => original(destination, 0)),
     hint: 30,
     plan: LOST_TAILS,
   },
@@ -186,7 +188,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   'the lowest claim counts': {
     plant: () =>
       replace(
-        Pulses,
+        FailureDetector,
         'rank',
         (
           self: { peers: Claims; best: Map<number, unknown>; options: { claimChanged(shard: number): void } },
@@ -244,7 +246,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
           [shard, pending, sealed, id, since, attempt]: [
             unknown,
             unknown,
-            { shares: { ticket: Ticket; indexes: number[] }[] },
+            { shares: { ticket: BatchAck; indexes: number[] }[] },
             unknown,
             unknown,
             number,
@@ -259,7 +261,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   },
   'a result is in the log before the end of its task': {
     plant: () =>
-      replace(Endings, 'finish', (self: { options: { journal: Journal } }, original, args) => {
+      replace(Transitions, 'finish', (self: { options: { journal: Journal } }, original, args) => {
         const { journal } = self.options;
         const { finish } = OwnerRecordWriter.prototype;
         const held: (() => void)[] = [];
@@ -276,7 +278,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     hint: 16,
   },
   'the log is cut past a live task': {
-    plant: () => replace(Batches, 'oldest', () => NONE),
+    plant: () => replace(RetainedRecords, 'oldest', () => NONE),
     hint: 2,
   },
   'the log is cut past a result that was not forwarded': {
@@ -287,7 +289,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   'a former leader is believed': {
     plant: () =>
       replace(
-        Documents,
+        MetadataCache,
         'doubt',
         (
           self: { take(stored: Stored): void; lost(): void },
@@ -307,14 +309,14 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       replace(
         LayoutFollower,
         'current',
-        (self: { options: { atlas: Atlas; cluster: Cluster } }, original) =>
+        (self: { options: { atlas: ShardMap; cluster: Cluster } }, original) =>
           (self.options.cluster.self.startsWith('b1') && !self.options.atlas.isUntouched) || original(),
       ),
     hint: 5,
     plan: only({ rules: 1 }, { troubleMs: 3000 }),
   },
   'tasks stay where former placement rules have put them': {
-    plant: () => replace(Mover, 'review', () => undefined),
+    plant: () => replace(Migrator, 'review', () => undefined),
     hint: 1,
     plan: only({ rules: 1 }),
   },
@@ -353,7 +355,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     plan: { checksDuplicates: true },
   },
   'who has slept delivers by what it knew before': {
-    plant: () => replace(Standing, 'sure', () => true),
+    plant: () => replace(OwnershipCheck, 'confirmed', () => true),
     hint: 1,
     plan: only({ pause: 1 }),
   },

@@ -1,5 +1,5 @@
 import { Throttles } from '../../../src/core/throttles.ts';
-import type { Steering } from '../../../src/core/placement/session-affinity.ts';
+import type { AffinityMode } from '../../../src/core/placement/session-affinity.ts';
 import type { SeededRandom } from '../random.ts';
 
 /** The kinds of faults that can happen to a cluster. */
@@ -53,7 +53,7 @@ export interface ClusterPlan {
   readonly tickMs: number;
   readonly upkeepMs: number;
   readonly graceMs: number;
-  readonly steering: Steering;
+  readonly steering: AffinityMode;
   readonly checkpointBytes: number;
   readonly wasteBytes: number;
   /** Compare the state after this many records. */

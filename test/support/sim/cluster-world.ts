@@ -1,12 +1,12 @@
 import type { Audience } from '../../../src/broker/owner/broadcasts.ts';
-import { factsOf } from '../../../src/broker/owner/task-fields.ts';
+import { fieldsOf } from '../../../src/broker/owner/task-fields.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
 import type { RelayedLeases } from '../../../src/broker/remote/relayed-leases.ts';
 import type { Found } from '../../../src/broker/tasks/views.ts';
 import { findTaskIn, resultOf, viewTask } from '../../../src/broker/tasks/views.ts';
-import { Ticket } from '../../../src/broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../../src/broker/ingress/batch-ack.ts';
 import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
-import { capabilityMailbox, livingMailbox } from '../../../src/core/mailbox-name.ts';
+import { capabilityMailbox, sourceMailbox } from '../../../src/core/mailbox-name.ts';
 import type { Epoch } from '../../../src/core/shard/state.ts';
 import { outranks } from '../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../src/core/shard/task-table.ts';
@@ -666,15 +666,15 @@ export class ClusterWorld implements Surroundings {
         // An owner that is about to be replaced may not carry out what it was asked.
         if (random.chance(0.3)) {
           if (owner.endings.purge(slot, this.clock.now())) story.purgeAsked = true;
-        } else if (owner.endings.revive(slot)) this.ledger.reviving(story);
+        } else if (owner.endings.redrive(slot)) this.ledger.reviving(story);
       }
     }
   }
 
   private storyAt(owner: Owner, slot: number): Story | undefined {
     const name = owner.state.mailboxes.name(owner.state.tasks.mailbox[slot]!);
-    const mailbox = livingMailbox(name).replace(/~\d+$/, '');
-    const { id } = factsOf(owner.state, slot);
+    const mailbox = sourceMailbox(name).replace(/~\d+$/, '');
+    const { id } = fieldsOf(owner.state, slot);
     return id.startsWith('t') ? this.ledger.find(mailbox, id) : undefined;
   }
 
@@ -777,7 +777,7 @@ export class ClusterWorld implements Surroundings {
     const running = new Map<Story, string>();
     for (const slot of tasks.slots()) {
       if (tasks.kind[slot] !== Kind.task || tasks.state[slot] === State.dead) continue;
-      const { id, to } = factsOf(state, slot);
+      const { id, to } = fieldsOf(state, slot);
       const schedule = id.includes('@') ? this.ledger.find(to, scheduleOf(id)) : undefined;
       if (!schedule || schedule.cancelAsked || schedule.purgeAsked) continue;
       if (this.ledger.find(to, id).revivals > 0 || (to.includes(':') && this.plan.weights.rules > 0))
@@ -894,7 +894,7 @@ export class ClusterWorld implements Surroundings {
         writeTask(writer, fields);
         ranges.add(start, writer.length);
       }
-      const ticket = new Ticket(tasks.length, ({ refused }) => {
+      const ticket = new BatchAck(tasks.length, ({ refused }) => {
         if (random.chance(0.1)) return;
         clock.after(random.float() * plan.latencyMs, () => {
           tasks.forEach(({ nonce }, index) => {

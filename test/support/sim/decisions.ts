@@ -1,10 +1,10 @@
 import { Audience } from '../../../src/broker/owner/broadcasts.ts';
 import type { Consumer } from '../../../src/broker/owner/consumer.ts';
-import { Holders } from '../../../src/broker/owner/lease-table.ts';
+import { LeaseTable } from '../../../src/broker/owner/lease-table.ts';
 import type { ShardState } from '../../../src/core/shard/state.ts';
 import { Kind } from '../../../src/core/shard/task-table.ts';
 import { entryBodyStart } from '../../../src/wire/records/entry.ts';
-import { LeaseSeal } from '../../../src/api/sessions/lease-token.ts';
+import { LeaseTokens } from '../../../src/api/sessions/lease-token.ts';
 import type { LeaseName } from '../../../src/wire/native/lease.ts';
 import { LEASE_BYTES, writeLease } from '../../../src/wire/native/lease.ts';
 import type { ReadTaskFields } from '../../../src/wire/native/task.ts';
@@ -13,7 +13,7 @@ import { leaseName, leaseText } from './frames.ts';
 
 /** An owner has given a task or a result to a worker. It may leave the broker later, or never. */
 export interface Decision {
-  readonly holders: Holders;
+  readonly holders: LeaseTable;
   /** The bytes of the lease, as text. */
   readonly lease: string;
   /** The name of the task in the log. */
@@ -44,13 +44,18 @@ export function watchDecisions(
 }
 
 // The simulation compares leases that clients have with those that owners gave.
-LeaseSeal.prototype.seal = (lease) => lease;
-LeaseSeal.prototype.open = () => {};
-LeaseSeal.prototype.openIn = (bytes, start, end, lease) => lease.read(bytes, start, end);
+LeaseTokens.prototype.seal = (lease) => lease;
+LeaseTokens.prototype.open = () => {};
+LeaseTokens.prototype.openIn = (bytes, start, end, lease) => lease.read(bytes, start, end);
 
 const reader = new TaskReader();
-const { take } = Holders.prototype;
-Holders.prototype.take = function (this: Holders, slot: number, worker: Consumer, now: number): LeaseName {
+const { take } = LeaseTable.prototype;
+LeaseTable.prototype.take = function (
+  this: LeaseTable,
+  slot: number,
+  worker: Consumer,
+  now: number,
+): LeaseName {
   const lease = take.call(this, slot, worker, now);
   if (watcher) {
     const { state } = this as unknown as { state: ShardState };

@@ -1,13 +1,13 @@
 import type { BrokerOptions } from '../../../src/broker/broker.ts';
 import { Broker } from '../../../src/broker/broker.ts';
-import { Helm } from '../../../src/broker/session-balancer.ts';
+import { SessionBalancer } from '../../../src/broker/session-balancer.ts';
 import { BusPeers } from '../../../src/cluster/bus-peers.ts';
 import { Links } from '../../../src/cluster/links.ts';
 import { Membership } from '../../../src/cluster/membership.ts';
-import type { Steering } from '../../../src/core/placement/session-affinity.ts';
+import type { AffinityMode } from '../../../src/core/placement/session-affinity.ts';
 import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { LEVEL, Session } from '../../../src/api/sessions/session.ts';
-import { SessionsDoor } from '../../../src/api/sessions/acceptor.ts';
+import { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
 import { ANYBODY, finderOf } from '../admission.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { HubError } from '../../../src/std/errors.ts';
@@ -48,7 +48,7 @@ export interface NodeOptions {
     | 'thrift'
   >;
   readonly session: SessionSettings;
-  readonly steering: Steering;
+  readonly steering: AffinityMode;
   /** The delay of messages to and from the log, in milliseconds, and whether the next one is lost. */
   readonly logDelayMs: () => number;
   readonly logLoss: () => boolean;
@@ -69,8 +69,8 @@ export class Node {
   readonly log: ReplicatedLogEnd;
   stopping = false;
   private readonly options: NodeOptions;
-  private readonly door: SessionsDoor;
-  private readonly helm: Helm;
+  private readonly door: SessionAcceptor;
+  private readonly helm: SessionBalancer;
   private readonly connections = new Set<SimConnection>();
 
   constructor(options: NodeOptions) {
@@ -112,7 +112,7 @@ export class Node {
       failed: (error) => options.ended(this, error),
     });
     const { broker } = this;
-    this.door = new SessionsDoor({
+    this.door = new SessionAcceptor({
       broker,
       finder: finderOf(broker),
       clock: life,
@@ -120,7 +120,7 @@ export class Node {
       settings: session,
       maxSessions: 1000,
     });
-    this.helm = new Helm({ broker, clock: life, random, mode: options.steering });
+    this.helm = new SessionBalancer({ broker, clock: life, random, mode: options.steering });
     broker.start(() => this.watch());
   }
 

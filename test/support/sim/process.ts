@@ -3,7 +3,7 @@ import type { BrokerOptions } from '../../../src/broker/broker.ts';
 import { LocalCluster } from '../../../src/cluster/local.ts';
 import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { LEVEL, Session } from '../../../src/api/sessions/session.ts';
-import { SessionsDoor } from '../../../src/api/sessions/acceptor.ts';
+import { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
 import type { Log } from '../../../src/log/log.ts';
 import { ANYBODY, finderOf } from '../admission.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
@@ -77,7 +77,7 @@ export class Process {
   readonly life: Life;
   broker: Broker | undefined;
   log: Log | undefined;
-  private door: SessionsDoor | undefined;
+  private door: SessionAcceptor | undefined;
   private readonly options: ProcessOptions;
   private readonly connections = new Set<SimConnection>();
   private stopping = false;
@@ -123,7 +123,7 @@ export class Process {
       failed: ended,
     });
     const { broker } = this;
-    this.door = new SessionsDoor({
+    this.door = new SessionAcceptor({
       broker,
       finder: finderOf(broker),
       clock,

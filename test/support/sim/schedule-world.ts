@@ -1,9 +1,9 @@
-import { factsOf } from '../../../src/broker/owner/task-fields.ts';
+import { fieldsOf } from '../../../src/broker/owner/task-fields.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
-import { Ticket } from '../../../src/broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../../src/broker/ingress/batch-ack.ts';
 import { Kind, State } from '../../../src/core/shard/task-table.ts';
 import type { Repeat } from '../../../src/core/cron.ts';
-import { Timetable } from '../../../src/core/cron.ts';
+import { CronSchedule } from '../../../src/core/cron.ts';
 import type { Subject } from '../../../src/log/log.ts';
 import { MemoryLog } from '../../../src/log/memory.ts';
 import { silent } from '../../../src/std/logger.ts';
@@ -123,7 +123,7 @@ export class ScheduleWorld implements Tap {
     for (const owner of this.owners) {
       const { state, holders } = owner;
       for (const slot of state.tasks.slots()) {
-        const { id } = factsOf(state, slot);
+        const { id } = fieldsOf(state, slot);
         const [name = '', time] = id.split('@');
         if (time) this.ranOnce(id, state.tasks.order[slot]!);
         if (!holders.isOver(slot)) live.set(name, [...(live.get(name) ?? []), id]);
@@ -157,7 +157,7 @@ export class ScheduleWorld implements Tap {
   private inTime(story: Story, isRunning: boolean): void {
     const { fields, due } = story;
     const now = this.clock.now();
-    const last = new Timetable(fields.repeat).last(now);
+    const last = new CronSchedule(fields.repeat).last(now);
     if (last > due) Object.assign(story, { due: last, missing: !story.wasRunning });
     story.wasRunning = isRunning;
     const name = new Date(story.due).toISOString().slice(0, 19);
@@ -209,7 +209,7 @@ export class ScheduleWorld implements Tap {
     const owner = this.process.broker!.servedHere(to);
     const { tasks } = owner.state;
     const slot = [...tasks.slots()].find(
-      (one) => tasks.kind[one] === Kind.schedule && factsOf(owner.state, one).id === id,
+      (one) => tasks.kind[one] === Kind.schedule && fieldsOf(owner.state, one).id === id,
     );
     if (slot === undefined) answered('gone')();
     else owner.cancel(slot, '', answered('gone'));
@@ -217,7 +217,7 @@ export class ScheduleWorld implements Tap {
 
   private publish(fields: Partial<TaskFields>, accepted: () => void = () => {}): void {
     const { bytes, ranges } = batchOf(taskBytes(fields));
-    const ticket = new Ticket(1, ({ refused }) => {
+    const ticket = new BatchAck(1, ({ refused }) => {
       if (refused.length === 0) accepted();
     });
     this.process.broker!.ingress.publish(bytes, ranges, {
@@ -237,7 +237,7 @@ export class ScheduleWorld implements Tap {
       if (!isOpen || owner.holders.isOver(slot) || !random.chance(plan.work)) continue;
       const end = random.float();
       if (end < 0.8) owner.endings.succeed(slot, '', undefined, clock.now());
-      else if (end < 0.9) owner.endings.giveUp(slot, 'rejected', 'no luck', clock.now());
+      else if (end < 0.9) owner.endings.deadLetter(slot, 'rejected', 'no luck', clock.now());
       else owner.cancel(slot, '', () => {});
     }
   }

@@ -1,4 +1,4 @@
-import { Applier } from '../../../src/broker/owner/replay.ts';
+import { Replayer } from '../../../src/broker/owner/replay.ts';
 import { IGNORED } from '../../../src/broker/owner/state-machine.ts';
 import { idKey } from '../../../src/std/hash/id-hash.ts';
 import { ShardState } from '../../../src/core/shard/state.ts';
@@ -24,12 +24,12 @@ class Shadow {
   readonly state: ShardState;
   readonly records = new Map<number, Stored>();
   private readonly shard: number;
-  private readonly applier: Applier;
+  private readonly applier: Replayer;
 
   constructor(shard: number, shards: number, knownIds: number, texts: TextCache) {
     this.shard = shard;
     this.state = new ShardState(shards, knownIds);
-    this.applier = new Applier(this.state, texts, KEY);
+    this.applier = new Replayer(this.state, texts, KEY);
     this.applier.live(IGNORED);
   }
 
@@ -115,7 +115,7 @@ export class Shadows {
   private replay(shard: number, first: number, last: number): ShardState {
     const { records } = this.shadows[shard]!;
     const state = new ShardState(this.shards, this.knownIds);
-    const applier = new Applier(state, this.texts, KEY);
+    const applier = new Replayer(state, this.texts, KEY);
     for (let sequence = first; sequence <= last; sequence++) {
       const record = records.get(sequence);
       if (!record) throw new Broken(`record ${sequence} of shard ${shard} should be there`);

@@ -62,7 +62,7 @@ export function snapshot(state: ShardState): string[] {
     lines.push(`awaited ${id} ${mailbox} ${type} ${requester}`);
   const oldest = batches.oldest();
   lines.push(
-    `oldest ${oldest === NONE ? '-' : batches.sequence(oldest)} cut ${state.cut()} bytes ${state.bytes}`,
+    `oldest ${oldest === NONE ? '-' : batches.sequence(oldest)} cut ${state.truncationPoint()} bytes ${state.bytes}`,
   );
   lines.push(`epoch ${state.epoch.revision}.${state.epoch.counter}`);
   lines.push(`sequence ${state.sequence} owner ${state.ownerSequence} checkpoint ${state.checkpointCut}`);

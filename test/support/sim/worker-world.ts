@@ -1,4 +1,4 @@
-import { Ticket } from '../../../src/broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../../src/broker/ingress/batch-ack.ts';
 import type { Throttles } from '../../../src/core/throttles.ts';
 import { DURABILITY } from '../../../src/log/log.ts';
 import type { Subject } from '../../../src/log/log.ts';
@@ -86,7 +86,7 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
     ranges.add(0, writer.length);
     this.process.broker!.ingress.publish(writer.take(), ranges, {
       origin: '',
-      ticket: new Ticket(1, () => ledger.answered(id, undefined)),
+      ticket: new BatchAck(1, () => ledger.answered(id, undefined)),
       assigned: () => {},
       recipients: () => {},
     });

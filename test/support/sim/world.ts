@@ -1,9 +1,9 @@
 import type { Broker } from '../../../src/broker/broker.ts';
-import { factsOf } from '../../../src/broker/owner/task-fields.ts';
+import { fieldsOf } from '../../../src/broker/owner/task-fields.ts';
 import { findTaskIn, resultOf, viewTask } from '../../../src/broker/tasks/views.ts';
-import { Ticket } from '../../../src/broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../../src/broker/ingress/batch-ack.ts';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
-import { livingMailbox } from '../../../src/core/mailbox-name.ts';
+import { sourceMailbox } from '../../../src/core/mailbox-name.ts';
 import { State } from '../../../src/core/shard/task-table.ts';
 import { FileLog } from '../../../src/log/file/file-log.ts';
 import type { Durability, Log, Subject } from '../../../src/log/log.ts';
@@ -319,14 +319,14 @@ export class World implements Surroundings, Tap {
         if (!story) continue;
         if (random.chance(0.3)) {
           if (owner.endings.purge(slot, this.clock.now())) story.purgeAsked = true;
-        } else if (owner.endings.revive(slot)) this.ledger.reviving(story);
+        } else if (owner.endings.redrive(slot)) this.ledger.reviving(story);
       }
     }
   }
 
   private storyAt(owner: Owner, slot: number): Story | undefined {
-    const mailbox = livingMailbox(owner.state.mailboxes.name(owner.state.tasks.mailbox[slot]!));
-    const { id } = factsOf(owner.state, slot);
+    const mailbox = sourceMailbox(owner.state.mailboxes.name(owner.state.tasks.mailbox[slot]!));
+    const { id } = fieldsOf(owner.state, slot);
     return id.startsWith('t') ? this.ledger.find(mailbox, id) : undefined;
   }
 
@@ -400,7 +400,7 @@ export class World implements Surroundings, Tap {
         writeTask(writer, fields);
         ranges.add(start, writer.length);
       }
-      const ticket = new Ticket(tasks.length, ({ refused }) =>
+      const ticket = new BatchAck(tasks.length, ({ refused }) =>
         answer(() => {
           tasks.forEach(({ nonce }, index) => {
             const refusal = refused.find((one) => one.index === index);

@@ -87,7 +87,9 @@ test('a refusal says in which namespace, where others have the same name', () =>
       'here',
       action,
       (_error, admission) => {
-        expect(() => admission?.require({ does: 'be', to: 'acme\u001fplanner' }, '')).toThrow(/namespace/);
+        expect(() => admission?.require({ verb: 'be', resource: 'acme\u001fplanner' }, '')).toThrow(
+          /namespace/,
+        );
       },
       namespace,
     );

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { addressOfPeer, guardListen } from '../../../src/auth/authenticator.ts';
 import type { Credentials } from '../../../src/auth/authenticator.ts';
-import type { Admission } from '../../../src/auth/access-control.ts';
+import type { Caller } from '../../../src/auth/access-control.ts';
 import { isLocalPeer } from '../../../src/transport/local-caller.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { hashedToken, holderOf, readTokens } from '../../../src/auth/tokens.ts';
@@ -128,8 +128,8 @@ function enter(options: LockSettings, credentials: Credentials): unknown {
   return outcome;
 }
 
-function refusalOf({ rights }: Admission, verb: string): string | undefined {
-  return rights.refusal({ does: 'admin', to: verb }, '')?.code;
+function refusalOf({ permissions: rights }: Caller, verb: string): string | undefined {
+  return rights.refusal({ verb: 'admin', resource: verb }, '')?.code;
 }
 
 describe('listening', () => {

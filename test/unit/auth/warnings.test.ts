@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { loadConfig } from '../../../src/config/load.ts';
 import { accessWarnings } from '../../../src/auth/warnings.ts';
-import { startEmbedded } from '../../../src/server/server.ts';
+import { startServer } from '../../../src/server/server.ts';
 import { silent } from '../../../src/std/logger.ts';
 
 const JWT = { 'jwt-issuer': 'https://id.example.org', 'jwt-jwks': 'https://id.example.org/keys' };
@@ -35,7 +35,7 @@ test.each([
 test('a broker logs its access warnings at start', async () => {
   const config = configOf({ ...JWT, port: '0', 'http-port': '0', 'data-log': 'memory', shards: '1' });
   const warnings: string[] = [];
-  const broker = await startEmbedded(config, { ...silent, warn: (_, message) => warnings.push(message) });
+  const broker = await startServer(config, { ...silent, warn: (_, message) => warnings.push(message) });
   await broker.stop();
   expect(warnings).toContainEqual(expect.stringContaining('jwt.requiredClaims'));
 });

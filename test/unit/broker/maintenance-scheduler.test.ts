@@ -1,16 +1,16 @@
 import { expect, test } from '@jest/globals';
-import type { Shards } from '../../../src/broker/shard-manager.ts';
-import { Upkeeps } from '../../../src/broker/maintenance-scheduler.ts';
+import type { ShardManager } from '../../../src/broker/shard-manager.ts';
+import { MaintenanceScheduler } from '../../../src/broker/maintenance-scheduler.ts';
 import { MemoryLog } from '../../../src/log/memory.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
 const RETENTION = { taskMs: 1, resultMs: 1, deadLetterMs: 1, deadPerMailbox: 1, resultsPerMailbox: 1 };
 
-function upkeepsOf(clock: VirtualClock, turned: () => void): Upkeeps {
-  return new Upkeeps({
+function upkeepsOf(clock: VirtualClock, turned: () => void): MaintenanceScheduler {
+  return new MaintenanceScheduler({
     log: new MemoryLog({ clock, shards: 4 }),
     clock,
-    shards: { count: 4, owner: () => undefined } as unknown as Shards,
+    shards: { count: 4, owner: () => undefined } as unknown as ShardManager,
     retention: RETENTION,
     thrift: undefined,
     everyMs: 1000,

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { Owner } from '../../../src/broker/owner/owner.ts';
-import { Shards } from '../../../src/broker/shard-manager.ts';
+import { ShardManager } from '../../../src/broker/shard-manager.ts';
 import type { Claim, Cluster } from '../../../src/cluster/cluster.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import { VirtualClock } from '../../support/clock.ts';
@@ -26,7 +26,7 @@ test('an owner ends as soon as another broker is known to serve its shard in a l
     },
     serve() {},
   };
-  const shards = new Shards({
+  const shards = new ShardManager({
     cluster: cluster as unknown as Cluster,
     clock: new VirtualClock(),
     count: () => 1,

@@ -1,7 +1,7 @@
 import { Writable } from 'node:stream';
 import { expect, test } from '@jest/globals';
 import { report } from '../../../src/cli/failure.ts';
-import { natsFault } from '../../../src/nats/errors.ts';
+import { fromNatsError } from '../../../src/nats/errors.ts';
 import { HubError } from '../../../src/std/errors.ts';
 
 /** What people read of an error. */
@@ -26,7 +26,7 @@ test('nobody looks in the configuration for a limit that is the disk', () => {
 test.each(['AUTHORIZATION_VIOLATION', 'PERMISSIONS_VIOLATION'])(
   'nobody whom NATS refuses (%s) is told to give a token of a broker',
   (code) => {
-    const said = saidOf(natsFault({ code, message: code }, 'connecting'));
+    const said = saidOf(fromNatsError({ code, message: code }, 'connecting'));
     expect(said).toContain(code);
     expect(said).not.toContain('--token');
   },

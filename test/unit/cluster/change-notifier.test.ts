@@ -1,12 +1,12 @@
 import { expect, test } from '@jest/globals';
 import type { ClusterListener } from '../../../src/cluster/cluster.ts';
-import { Notices } from '../../../src/cluster/change-notifier.ts';
+import { ChangeNotifier } from '../../../src/cluster/change-notifier.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
 test('a broker that the cluster has outgrown is told so, also if it had only just joined', () => {
   const clock = new VirtualClock();
-  const notices = new Notices(clock);
+  const notices = new ChangeNotifier(clock);
   const told: string[] = [];
   const listener = {
     outgrown: ({ message }: HubError) => told.push(message),

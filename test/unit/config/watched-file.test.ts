@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
-import { LiveFile } from '../../../src/config/watched-file.ts';
+import { WatchedFile } from '../../../src/config/watched-file.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock } from '../../../src/std/system.ts';
@@ -22,7 +22,7 @@ test('a file that was taken away stays in force, and is missed once, until it is
     return systemClock.after(1, run);
   };
   writeFileSync(path, 'one');
-  const file = new LiveFile({
+  const file = new WatchedFile({
     path,
     what: 'auth.tokensFile',
     clock: { ...systemClock, after },
@@ -61,7 +61,7 @@ test('a file that is just being written is not in force before it is complete', 
   };
   writeFileSync(path, 'one two');
   const values: string[] = [];
-  const file = new LiveFile({
+  const file = new WatchedFile({
     path,
     what: 'auth.policyFile',
     clock: { ...systemClock, after },
@@ -84,7 +84,7 @@ test('a file that has become empty changes nothing, unless a comment says that i
   const refused = metrics.fileReloads.of('refused');
   const before = refused.value;
   writeFileSync(path, 'type:ask=2');
-  const file = new LiveFile({
+  const file = new WatchedFile({
     path,
     what: 'delivery.throttlesFile',
     clock: { ...systemClock, after: (_ms, run) => systemClock.after(1, run) },
@@ -110,7 +110,7 @@ test('a file that has become empty changes nothing, unless a comment says that i
 test('a file may be UTF-16, at the start and when it changes', async () => {
   const path = join(dir, 'namespaces');
   writeFileSync(path, '\ufeffone', 'utf16le');
-  const file = new LiveFile({
+  const file = new WatchedFile({
     path,
     what: 'auth.namespacesFile',
     clock: { ...systemClock, after: (_ms, run) => systemClock.after(1, run) },

@@ -1,13 +1,13 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Repeat } from '../../../src/core/cron.ts';
-import { checkRepeat, Timetable } from '../../../src/core/cron.ts';
+import { checkRepeat, CronSchedule } from '../../../src/core/cron.ts';
 
 const berlin = (cron: string): Repeat => ({ cron, timeZone: 'Europe/Berlin' });
 const iso = (time: number): string => new Date(time).toISOString().slice(0, 16);
 
 /** The next times after `from`, which `last` must agree with. */
 function times(repeat: Repeat, from: string, count: number): string[] {
-  const table = new Timetable(repeat);
+  const table = new CronSchedule(repeat);
   const found: number[] = [];
   for (let time = Date.parse(from); found.length < count;) {
     const next = table.next(time);

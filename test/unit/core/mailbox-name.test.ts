@@ -6,7 +6,7 @@ import {
   checkMailbox,
   checkName,
   deadMailbox,
-  home,
+  routingKey,
   parseMailbox,
   regionOf,
   replyMailbox,
@@ -46,7 +46,7 @@ describe('the shard of a mailbox', () => {
     ['reply:', ''],
     ['reply:#', ''],
   ])('%s lives where %s lives', (mailbox, owner) => {
-    expect(home(mailbox)).toBe(owner);
+    expect(routingKey(mailbox)).toBe(owner);
     expect(shardOf(mailbox, 16)).toBe(shardOf(owner, 16));
   });
 
@@ -77,8 +77,8 @@ describe('the shard of a mailbox', () => {
         fc.pre(
           isGood(owner) && isGood(form + owner) && parseMailbox(owner).kind in { agent: 1, capability: 1 },
         );
-        expect(home(form + owner)).toBe(owner);
-        expect(home(owner)).toBe(owner);
+        expect(routingKey(form + owner)).toBe(owner);
+        expect(routingKey(owner)).toBe(owner);
         expect(shardOf(form + owner, 16)).toBe(shardOf(owner, 16));
       }),
     );
@@ -171,7 +171,7 @@ describe('a mailbox id', () => {
   test('however deeply nested is refused without harm', () => {
     const id = 'dead:'.repeat(1_000_000);
     expect(() => checkMailbox(id, 'mailbox')).toThrow(expect.objectContaining({ code: 'invalid' }));
-    expect(home(id)).toBe('');
+    expect(routingKey(id)).toBe('');
   });
 });
 

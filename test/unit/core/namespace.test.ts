@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Atlas } from '../../../src/core/placement/shard-map.ts';
+import { ShardMap } from '../../../src/core/placement/shard-map.ts';
 import {
   bareName,
   broadcastBeside,
@@ -12,7 +12,7 @@ import {
   qualified,
 } from '../../../src/core/namespace.ts';
 import { PlacementTable } from '../../../src/core/placement/rules.ts';
-import { checkMailbox, home, parseMailbox, regionOf, shardOf } from '../../../src/core/mailbox-name.ts';
+import { checkMailbox, routingKey, parseMailbox, regionOf, shardOf } from '../../../src/core/mailbox-name.ts';
 
 const words = fc.stringMatching(/^[a-z:@#~*é🤖/ -]{1,12}$/u).filter((text) => !text.includes(NAMESPACE_MARK));
 const forms = fc.constantFrom('', 'type:', 'reply:', 'dead:', 'dead:type:', 'dead:reply:');
@@ -67,8 +67,8 @@ describe('a name of a namespace', () => {
         fc.pre(name !== '*');
         const inside = qualified(namespace, name);
         expect(parseMailbox(inside).kind).toBe(parseMailbox(name).kind);
-        expect(home(inside)).toBe(qualified(namespace, home(name)));
-        expect(shardOf(inside, 16)).toBe(shardOf(home(inside), 16));
+        expect(routingKey(inside)).toBe(qualified(namespace, routingKey(name)));
+        expect(shardOf(inside, 16)).toBe(shardOf(routingKey(inside), 16));
       }),
     );
   });
@@ -116,8 +116,8 @@ test('placement rules go by names without their namespaces', () => {
       'default',
     ]);
   }
-  const atlas = new Atlas({ rules, pools: [{ name: 'default', first: 0, shards: 4 }] });
-  expect(atlas.lanes(qualified('acme', 'type:ocr'))).toEqual([
+  const atlas = new ShardMap({ rules, pools: [{ name: 'default', first: 0, shards: 4 }] });
+  expect(atlas.partitions(qualified('acme', 'type:ocr'))).toEqual([
     qualified('acme', 'type:ocr~0'),
     qualified('acme', 'type:ocr~1'),
   ]);

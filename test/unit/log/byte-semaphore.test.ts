@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
-import { Allowance } from '../../../src/log/byte-semaphore.ts';
+import { ByteSemaphore } from '../../../src/log/byte-semaphore.ts';
 
 test('an allowance lets in who fits: little ones never wait for big ones, and nobody takes more than there is', async () => {
-  const allowance = new Allowance(10);
+  const allowance = new ByteSemaphore(10);
   const within: string[] = [];
   const enter = async (name: string, bytes: number): Promise<() => void> => {
     const giveBack = await allowance.take(bytes);

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { ServerInfo } from 'nats';
-import { natsFault, openingFault } from '../../../src/nats/errors.ts';
+import { fromNatsError, openingFault } from '../../../src/nats/errors.ts';
 
 test.each([
   [10006, 'JetStream not in clustered mode', 'unavailable'],
@@ -12,7 +12,7 @@ test.each([
   [10226, 'stream reconfiguration already in progress', 'unavailable'],
   [10194, 'stream is offline: unsupported - required API level: 9', 'precondition'],
 ])('the JetStream error %i (%s) is %s', (number, description, code) => {
-  expect(natsFault({ api_error: { err_code: number, description } }, 'opening')).toMatchObject({
+  expect(fromNatsError({ api_error: { err_code: number, description } }, 'opening')).toMatchObject({
     code,
     message: expect.stringContaining(description),
   });
@@ -24,6 +24,6 @@ test.each<[string, string, object, Partial<ServerInfo>]>([
   ['no responders on a single server without JetStream', 'precondition', {}, {}],
   ['an account without JetStream', 'precondition', { api_error: { err_code: 10039 } }, { jetstream: true }],
 ])('while streams are opened, the error for %s is %s', (_, code, error, server) => {
-  const fault = natsFault({ code: '503', ...error }, 'looking for a stream');
+  const fault = fromNatsError({ code: '503', ...error }, 'looking for a stream');
   expect(openingFault(fault, 'opening', server as ServerInfo).code).toBe(code);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { FairShare } from '../../../src/std/fair-queue.ts';
+import { FairQueue } from '../../../src/std/fair-queue.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
 const KIB = 1024;
@@ -10,7 +10,7 @@ class Bench {
   divided = true;
   congested = false;
   readonly done: string[] = [];
-  readonly fair = new FairShare({
+  readonly fair = new FairQueue({
     clock: this.clock,
     divided: () => this.divided,
     congested: () => this.congested,

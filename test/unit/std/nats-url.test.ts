@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { withoutLogin } from '../../../src/std/redact-url.ts';
+import { redactUrl } from '../../../src/std/redact-url.ts';
 import { parseNatsUrls } from '../../../src/std/nats-url.ts';
 
 test.each([
@@ -22,7 +22,7 @@ test.each([
   ['tls://s3%2Fcret@h:1', { token: 's3/cret' }],
 ])('the NATS URL %s has the credentials %j, which withoutLogin hides', (url, login) => {
   expect(parseNatsUrls([url])).toMatchObject({ addresses: ['h:1'], logins: [login] });
-  expect(withoutLogin(url)).toMatch(/^(\w+:\/\/)?\(hidden\)@h:1$/);
+  expect(redactUrl(url)).toMatch(/^(\w+:\/\/)?\(hidden\)@h:1$/);
 });
 
 test('one tls:// in a list of NATS URLs requires TLS, and equal credentials count once', () => {

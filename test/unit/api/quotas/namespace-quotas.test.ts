@@ -1,17 +1,17 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import { Ticket } from '../../../../src/broker/ingress/batch-ack.ts';
-import { Tenants } from '../../../../src/api/quotas/namespace-quotas.ts';
+import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
+import { NamespaceQuotas } from '../../../../src/api/quotas/namespace-quotas.ts';
 import { Ranges } from '../../../../src/wire/native/client-frame.ts';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { Names } from '../../../../src/wire/native/namespace-mapper.ts';
+import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 import { keptBuffers } from '../../../support/kept-buffers.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 test('a broker does not keep the memory that the largest batch of each namespace took', () => {
   const world = new SimBrokers(1);
   const [one] = world.start('a');
-  const tenants = new Tenants({ broker: one!.broker, clock: world.clock });
+  const tenants = new NamespaceQuotas({ broker: one!.broker, clock: world.clock });
   const payload = Buffer.alloc(4_000_000);
   const task = Buffer.from(toBinary(TaskSchema, create(TaskSchema, { to: 'a', requester: 'b', payload })));
   const tasks = new Ranges();
@@ -19,8 +19,8 @@ test('a broker does not keep the memory that the largest batch of each namespace
   let refused = 0;
   const kept = keptBuffers(() => {
     for (let namespace = 0; namespace < 20; namespace++) {
-      const tenant = tenants.of(Names.of(`n${namespace}`));
-      const ticket = new Ticket(1, () => refused++);
+      const tenant = tenants.of(NamespaceMapper.of(`n${namespace}`));
+      const ticket = new BatchAck(1, () => refused++);
       tenant.intake.publish(task, tasks, { origin: '', ticket, assigned() {}, recipients() {} });
       tenant.names.leaveBody(task, 0, task.length, false);
     }

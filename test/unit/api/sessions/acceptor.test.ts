@@ -4,7 +4,7 @@ import { describe, expect, test } from '@jest/globals';
 import { Namespaces } from '../../../../src/auth/policy/namespaces.ts';
 import { principal } from '../../../../src/auth/policy/principal.ts';
 import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { Names } from '../../../../src/wire/native/namespace-mapper.ts';
+import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 import { ANYBODY } from '../../../support/admission.ts';
 import { part } from '../../../support/proto.ts';
 import { keptBuffers } from '../../../support/kept-buffers.ts';
@@ -123,7 +123,7 @@ test.each([
   former.cut();
 
   const hello = { incarnation: 2, sessionId, inFlight: [lease] };
-  const client = two!.connect({ hello, attach }, { ...ANYBODY, apart: true, principal: who });
+  const client = two!.connect({ hello, attach }, { ...ANYBODY, isolated: true, principal: who });
   world.clock.advance(100);
   expect(client.welcome).toMatchObject({ resumed: true });
   client.say({ settle: [{ batch: 1n, settlements: [{ lease }] }] });
@@ -383,7 +383,7 @@ test('a session goes on at another broker, also if its namespace has as many as 
   const namespaces = Namespaces.read({ namespaces: [{ name: 'acme', limits: { sessions: 1 } }] }, 'test');
   const world = new SimBrokers(4, { namespaces });
   const [one, two] = world.start('a', 'b');
-  const inside = { ...ANYBODY, names: Names.of('acme') };
+  const inside = { ...ANYBODY, names: NamespaceMapper.of('acme') };
   const former = one!.connect({ hello: { incarnation: 1 } }, inside);
   world.clock.advance(1000);
   const { sessionId } = former.welcome!;

@@ -1,8 +1,8 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import type { Broker } from '../../../../src/broker/broker.ts';
-import type { Seat } from '../../../../src/broker/sessions/binding.ts';
-import type { EdgeSession } from '../../../../src/broker/sessions/registry.ts';
+import type { Binding } from '../../../../src/broker/sessions/binding.ts';
+import type { LocalSession } from '../../../../src/broker/sessions/registry.ts';
 import { Attachments } from '../../../../src/api/sessions/attachments.ts';
 import { AttachSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 
@@ -13,27 +13,27 @@ test('what was on its way when the rules changed comes to the attachment that it
     shardOf: () => 0,
     seating: { attach() {}, detach() {} },
   } as unknown as Broker;
-  const session = { session: '0123456789abcdef' } as unknown as EdgeSession;
+  const session = { session: '0123456789abcdef' } as unknown as LocalSession;
   const limits = { maxAttachments: 9, maxAgents: 9, maxWindow: 9 };
   const attachments = new Attachments(broker, session, limits, () => {});
   const attach = create(AttachSchema, { attachment: 7, mailbox: 'type:ocr', window: 4 });
   attachments.add(attach, 0, () => {});
   const numbers = [...attachments.values()].map(({ spec }) => spec.number);
   lanes = ['type:ocr'];
-  attachments.reseat();
+  attachments.rebind();
   expect(numbers.map((number) => attachments.numberOf(number))).toEqual([7, 7]);
   attachments.remove(7);
   expect(numbers.map((number) => attachments.numberOf(number))).toEqual([7, 7]);
 });
 
 test('an attachment that is said again before anybody serves it is answered once, when it is served', () => {
-  const seats: Seat[] = [];
+  const seats: Binding[] = [];
   const broker = {
     atlas: { lanes: (mailbox: string) => [mailbox] },
     shardOf: () => 0,
-    seating: { attach: (seat: Seat) => seats.push(seat), resize() {} },
+    seating: { attach: (seat: Binding) => seats.push(seat), resize() {} },
   } as unknown as Broker;
-  const session = { session: '0123456789abcdef' } as unknown as EdgeSession;
+  const session = { session: '0123456789abcdef' } as unknown as LocalSession;
   const limits = { maxAttachments: 9, maxAgents: 9, maxWindow: 9 };
   const attachments = new Attachments(broker, session, limits, () => {});
   const answers: string[] = [];

@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { FramePool } from '../../../../src/api/sessions/frame-pool.ts';
-import { Outbound } from '../../../../src/api/sessions/frame-sender.ts';
+import { FrameSender } from '../../../../src/api/sessions/frame-sender.ts';
 import { Delivery } from '../../../../src/wire/native/delivery.ts';
-import { Names } from '../../../../src/wire/native/namespace-mapper.ts';
+import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
 /** Connected sessions that share a pool. Each notes the frames that it has sent, and the memory that they lay in. */
@@ -10,7 +10,7 @@ function open(count: number) {
   const clock = new VirtualClock();
   const pool = new FramePool();
   const sessions = Array.from({ length: count }, () => {
-    const outbound = new Outbound(clock, Names.of(''), pool);
+    const outbound = new FrameSender(clock, NamespaceMapper.of(''), pool);
     const sent: { readonly text: string; readonly memory: ArrayBufferLike }[] = [];
     const transport = {
       peer: 'test',

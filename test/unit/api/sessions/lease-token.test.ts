@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { LeaseSeal } from '../../../../src/api/sessions/lease-token.ts';
+import { LeaseTokens } from '../../../../src/api/sessions/lease-token.ts';
 import type { LeaseName } from '../../../../src/wire/native/lease.ts';
 import { Lease, LEASE_BYTES, writeLease } from '../../../../src/wire/native/lease.ts';
 
@@ -28,8 +28,8 @@ function read(bytes: Buffer): Lease {
 test('what was sealed is opened again, read or where it stands, at any broker that has the secret', () => {
   fc.assert(
     fc.property(leases, fc.string(), (lease, session) => {
-      const sealed = bytesOf(new LeaseSeal('secret', session).seal(lease));
-      const elsewhere = new LeaseSeal('secret', session);
+      const sealed = bytesOf(new LeaseTokens('secret', session).seal(lease));
+      const elsewhere = new LeaseTokens('secret', session);
       const opened = read(sealed);
       elsewhere.open(opened);
       expect(bytesOf(opened)).toEqual(bytesOf(lease));
@@ -41,17 +41,17 @@ test('what was sealed is opened again, read or where it stands, at any broker th
 });
 
 test('a lease of another session, of the task beside it, or of another delivery is opened to something else', () => {
-  const seal = new LeaseSeal('secret', 'one');
+  const seal = new LeaseTokens('secret', 'one');
   const mine = { shard: 1, order: 70_000, tag: 0x1234_5678, delivery: 1, epoch: 1, slot: 3 };
   const { tag } = seal.seal(mine);
-  const tagOf = (by: LeaseSeal, change: object): number => {
+  const tagOf = (by: LeaseTokens, change: object): number => {
     const lease = read(bytesOf({ ...mine, tag, ...change }));
     by.open(lease);
     return lease.tag;
   };
   expect(tagOf(seal, {})).toBe(mine.tag);
-  expect(tagOf(new LeaseSeal('secret', 'two'), {})).not.toBe(mine.tag);
-  expect(tagOf(new LeaseSeal('another', 'one'), {})).not.toBe(mine.tag);
+  expect(tagOf(new LeaseTokens('secret', 'two'), {})).not.toBe(mine.tag);
+  expect(tagOf(new LeaseTokens('another', 'one'), {})).not.toBe(mine.tag);
   expect(tagOf(seal, { order: mine.order + 1 })).not.toBe(mine.tag);
   expect(tagOf(seal, { order: mine.order + 2 ** 40 })).not.toBe(mine.tag);
   expect(tagOf(seal, {})).toBe(mine.tag);
@@ -59,7 +59,7 @@ test('a lease of another session, of the task beside it, or of another delivery 
 });
 
 test('a lease is sealed in the same way by every version, because clients keep theirs while brokers are updated', () => {
-  const seal = new LeaseSeal('secret', 'one');
+  const seal = new LeaseTokens('secret', 'one');
   const tags = [70_000, 2 ** 40 + 70_000, Number.MAX_SAFE_INTEGER].map(
     (order) => seal.seal({ shard: 1, order, tag: 0x1234_5678, delivery: 1, epoch: 1, slot: 3 }).tag,
   );
@@ -68,6 +68,6 @@ test('a lease is sealed in the same way by every version, because clients keep t
 
 test('what is no lease is refused, and left as it is', () => {
   const bytes = Buffer.alloc(5, 1);
-  expect(() => new LeaseSeal('secret', 'one').openIn(bytes, 0, 5, new Lease())).toThrow('24 bytes');
+  expect(() => new LeaseTokens('secret', 'one').openIn(bytes, 0, 5, new Lease())).toThrow('24 bytes');
   expect(bytes).toEqual(Buffer.alloc(5, 1));
 });

@@ -1,11 +1,11 @@
 import { expect, test } from '@jest/globals';
-import { Clearance } from '../../../../src/api/sessions/session-auth.ts';
+import { SessionAuth } from '../../../../src/api/sessions/session-auth.ts';
 import { ANYBODY } from '../../../support/admission.ts';
 
 /** A session whose token the test withdraws and puts back. `look` returns what its client was told since. */
 function admitted() {
   let valid = true;
-  const clearance = new Clearance({ ...ANYBODY, stands: () => valid }, 10_000);
+  const clearance = new SessionAuth({ ...ANYBODY, isStillValid: () => valid }, 10_000);
   const stands = (now: boolean): void => {
     valid = now;
     clearance.review();

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Broker } from '../../../../src/broker/broker.ts';
-import { Atlas } from '../../../../src/core/placement/shard-map.ts';
-import { Subscriber } from '../../../../src/api/sessions/subscription.ts';
+import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
+import { Subscription } from '../../../../src/api/sessions/subscription.ts';
 import type { ServerCall } from '../../../../src/grpc/call.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { Delivery } from '../../../../src/wire/native/delivery.ts';
@@ -15,16 +15,16 @@ class Bench {
   readonly clock = new VirtualClock();
   resumed = 0;
   ended = 0;
-  readonly subscriber: Subscriber;
+  readonly subscriber: Subscription;
 
   constructor(translate: (bytes: Uint8Array) => Buffer = (bytes) => Buffer.from(bytes)) {
     const { call, clock } = this;
-    this.subscriber = new Subscriber({
+    this.subscriber = new Subscription({
       id: '0123456789abcdef',
       client: 'test',
       tenant: { names: ANYBODY.names, delivered() {} },
       broker: {
-        atlas: Atlas.plain(1),
+        atlas: ShardMap.plain(1),
         shardOf: () => 0,
         seating: { attach() {}, resume: () => this.resumed++ },
         relay: { pause() {} },
@@ -32,7 +32,7 @@ class Bench {
       call: call as unknown as ServerCall<Buffer, Buffer>,
       clock,
       logger: silent,
-      leave: { admission: ANYBODY, needs: { does: 'read', to: 'planner', field: 'agent_id' } },
+      leave: { caller: ANYBODY, needs: { verb: 'read', resource: 'planner', field: 'agent_id' } },
       works: true,
       ended: () => this.ended++,
     });

@@ -1,12 +1,12 @@
 import { expect, test } from '@jest/globals';
 import { create } from '@bufbuild/protobuf';
-import { TaskFinder } from '../../../../src/api/tasks/lookup.ts';
+import { TaskLookup } from '../../../../src/api/tasks/lookup.ts';
 import type { GetTaskResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, TaskState } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { Policy } from '../../../../src/auth/policy/policy.ts';
 import { ANONYMOUS } from '../../../../src/auth/policy/principal.ts';
-import { Rights } from '../../../../src/auth/policy/permissions.ts';
+import { Permissions } from '../../../../src/auth/policy/permissions.ts';
 import { ANYBODY } from '../../../support/admission.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
@@ -36,7 +36,7 @@ test.each([
   expect(worker.deliveries).toHaveLength(12);
   split(spreads[1]!);
 
-  const finders = world.brokers.map(({ broker }) => new TaskFinder(broker, world.clock));
+  const finders = world.brokers.map(({ broker }) => new TaskLookup(broker, world.clock));
   const finder = finders[0]!;
   const found: (GetTaskResponse | undefined)[] = [];
   const outcomes: (CancelOutcome | undefined)[] = [];
@@ -71,12 +71,15 @@ test('a broadcast is found with its content, however many agents have a copy, al
     .say({ publish: [{ batch: 1n, tasks: [{ id: 'news', to: '*', payload }] }] });
   world.clock.advance(1000);
 
-  const rights = Rights.of(ANONYMOUS, Policy.read({ rules: [{ who: ['*'], read: ['agent-7'] }] }, 'test'));
+  const rights = Permissions.of(
+    ANONYMOUS,
+    Policy.read({ rules: [{ who: ['*'], read: ['agent-7'] }] }, 'test'),
+  );
   const reader = { ...ANYBODY, rights, judged: () => rights };
   const request = create(GetTaskRequestSchema, { taskId: 'news', includeTask: true });
   const found = [one!, two!].map(({ broker }) => {
     let answer: GetTaskResponse | undefined;
-    new TaskFinder(broker, world.clock).get(request, reader, (error, response) => {
+    new TaskLookup(broker, world.clock).get(request, reader, (error, response) => {
       if (error) throw error;
       answer = response;
     });

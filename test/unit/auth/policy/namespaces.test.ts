@@ -3,7 +3,7 @@ import { qualified } from '../../../../src/core/namespace.ts';
 import { Namespaces } from '../../../../src/auth/policy/namespaces.ts';
 import { Policy } from '../../../../src/auth/policy/policy.ts';
 import { principal } from '../../../../src/auth/policy/principal.ts';
-import { Rights } from '../../../../src/auth/policy/permissions.ts';
+import { Permissions } from '../../../../src/auth/policy/permissions.ts';
 
 const SPACES = Namespaces.read(
   {
@@ -65,34 +65,34 @@ describe('the rules of a policy', () => {
     },
     'p.yaml',
   );
-  const rights = Rights.of(principal('token', 'bot', { namespace: 'acme' }), policy);
+  const rights = Permissions.of(principal('token', 'bot', { namespace: 'acme' }), policy);
   const inside = (name: string): string => qualified('acme', name);
 
   test('go by names as they are in the namespace', () => {
-    expect(rights.may({ does: 'be', to: inside('planner') })).toBe(true);
-    expect(rights.may({ does: 'be', to: inside('worker') })).toBe(false);
+    expect(rights.may({ verb: 'be', resource: inside('planner') })).toBe(true);
+    expect(rights.may({ verb: 'be', resource: inside('worker') })).toBe(false);
     expect(rights.publishes(inside('worker'), 'ocr', inside('planner'))).toBe(true);
     expect(rights.publishes(inside('worker'), 'ocr', inside('worker'))).toBe(false);
     expect(rights.publishes(inside('*'), '', '')).toBe(true);
-    expect(rights.may({ does: 'read', to: inside('dead:type:ocr') })).toBe(false);
-    expect(rights.may({ does: 'read', to: inside('type:ocr') })).toBe(true);
+    expect(rights.may({ verb: 'read', resource: inside('dead:type:ocr') })).toBe(false);
+    expect(rights.may({ verb: 'read', resource: inside('type:ocr') })).toBe(true);
     expect(rights.owns(inside('reply:planner'))).toBe(true);
-    expect(rights.refusal({ does: 'be', to: inside('worker') }, 'agent')?.message).toContain(
+    expect(rights.refusal({ verb: 'be', resource: inside('worker') }, 'agent')?.message).toContain(
       'be the agent worker',
     );
   });
 
   test.each([
     ['with rules', rights],
-    ['without any', Rights.of(principal('token', 'bot', { namespace: 'acme' }), undefined)],
+    ['without any', Permissions.of(principal('token', 'bot', { namespace: 'acme' }), undefined)],
     [
       'as an administrator',
-      Rights.of(principal('token', 'bot', { namespace: 'acme', role: 'admin' }), policy),
+      Permissions.of(principal('token', 'bot', { namespace: 'acme', role: 'admin' }), policy),
     ],
   ])('reach into no other namespace, %s', (_, one) => {
     for (const name of ['planner', qualified('globex', 'planner'), qualified('acme.', 'planner')]) {
-      expect(one.may({ does: 'be', to: name })).toBe(false);
-      expect(one.may({ does: 'manage', to: name })).toBe(false);
+      expect(one.may({ verb: 'be', resource: name })).toBe(false);
+      expect(one.may({ verb: 'manage', resource: name })).toBe(false);
       expect(one.publishes(name, '', '')).toBe(false);
       expect([one.reaches(name), one.owns(name)]).toEqual([false, false]);
     }
@@ -106,11 +106,12 @@ describe('the rules of a policy', () => {
       'unpinShard',
       'listShards',
     ])
-      expect(one.may({ does: 'admin', to })).toBe(false);
+      expect(one.may({ verb: 'admin', resource: to })).toBe(false);
   });
 
   test('let an administrator of a namespace administer it', () => {
-    const boss = Rights.of(principal('token', 'boss', { namespace: 'acme', role: 'admin' }), policy);
-    for (const one of [rights, boss]) expect(one.may({ does: 'admin', to: 'listMailboxes' })).toBe(true);
+    const boss = Permissions.of(principal('token', 'boss', { namespace: 'acme', role: 'admin' }), policy);
+    for (const one of [rights, boss])
+      expect(one.may({ verb: 'admin', resource: 'listMailboxes' })).toBe(true);
   });
 });

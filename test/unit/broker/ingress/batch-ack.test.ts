@@ -1,10 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
-import { type Refused, Ticket } from '../../../../src/broker/ingress/batch-ack.ts';
+import { type Refused, BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 
-function ticketOf(count: number): { ticket: Ticket; settled: (readonly Refused[])[] } {
+function ticketOf(count: number): { ticket: BatchAck; settled: (readonly Refused[])[] } {
   const settled: (readonly Refused[])[] = [];
-  return { ticket: new Ticket(count, ({ refused }) => settled.push(refused)), settled };
+  return { ticket: new BatchAck(count, ({ refused }) => settled.push(refused)), settled };
 }
 
 describe('the outcomes of a batch', () => {

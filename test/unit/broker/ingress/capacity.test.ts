@@ -1,11 +1,11 @@
 import { expect, test } from '@jest/globals';
 import type { OccupancyOptions } from '../../../../src/broker/ingress/capacity.ts';
-import { Occupancy } from '../../../../src/broker/ingress/capacity.ts';
+import { CapacityTracker } from '../../../../src/broker/ingress/capacity.ts';
 
 /** Knows logs that are so full, in parts of their limit. */
-function filled(...logs: readonly number[]): Occupancy {
+function filled(...logs: readonly number[]): CapacityTracker {
   const log = { fill: (shard: number) => ({ taken: logs[shard]! * 1000, limit: 1000 }) };
-  return new Occupancy({ log } as unknown as OccupancyOptions);
+  return new CapacityTracker({ log } as unknown as OccupancyOptions);
 }
 
 test.each([

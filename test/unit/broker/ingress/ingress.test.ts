@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
-import { Atlas } from '../../../../src/core/placement/shard-map.ts';
+import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
 import { DuplicateStatus } from '../../../../src/core/shard/recent-duplicates.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import { Ingress } from '../../../../src/broker/ingress/ingress.ts';
-import { Ticket } from '../../../../src/broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { Metrics } from '../../../../src/obs/metrics.ts';
 import { HubError, limitReached } from '../../../../src/std/errors.ts';
 import type { TaskFields } from '../../../../src/wire/native/task.ts';
@@ -42,7 +42,7 @@ class Door {
   exact = [true, true];
   readonly ingress = new Ingress({
     log: this.log,
-    atlas: Atlas.plain(2),
+    atlas: ShardMap.plain(2),
     clock: this.clock,
     random: new SeededRandom(1),
     metrics: this.metrics,
@@ -52,7 +52,7 @@ class Door {
     level: () => this.level,
     checkDuplicates: (_shard, { indexes }, answer) => this.checks.push({ indexes, answer }),
     fullness: {
-      crammed: () => undefined,
+      logFull: () => undefined,
       full: (_shard, mailbox) => (mailbox === (this.fullMailbox ?? mailbox) ? this.full : undefined),
       known: (_shard, hashes, answer) => {
         if (this.asks) this.asked.push(answer);
@@ -83,7 +83,7 @@ class Door {
       reached: [],
     };
     const { bytes, ranges } = batchOf(...tasks.map(taskBytes));
-    const ticket = new Ticket(tasks.length, ({ refused }) => {
+    const ticket = new BatchAck(tasks.length, ({ refused }) => {
       known.refused = refused.map(
         ({ index, error }) => `${index} ${error.code} ${error.limit ?? error.field ?? ''}`,
       );
@@ -432,10 +432,10 @@ test('what comes from another cluster is refused if it is larger than anything t
   const door = new Door();
   const refused: unknown[] = [];
   const bring = (bytes: number): void => {
-    const ticket = new Ticket(1, (outcome) =>
+    const ticket = new BatchAck(1, (outcome) =>
       refused.push(...outcome.refused.map(({ error }) => error.limit)),
     );
-    door.ingress.bring({ mailbox: HERE, type: '', entry: Buffer.alloc(bytes) }, 0, ticket);
+    door.ingress.import({ mailbox: HERE, type: '', entry: Buffer.alloc(bytes) }, 0, ticket);
   };
   bring(10_000 + 10_000);
   bring(10_000 + 100_000);

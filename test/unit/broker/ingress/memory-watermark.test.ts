@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { Cluster, Member } from '../../../../src/cluster/cluster.ts';
-import { MemoryMark } from '../../../../src/broker/ingress/memory-watermark.ts';
+import { MemoryWatermark } from '../../../../src/broker/ingress/memory-watermark.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
@@ -10,7 +10,7 @@ function markOf(memory: () => number, held: number, members: readonly Partial<Me
   const clock = new VirtualClock();
   let collected = 0;
   const state = { batches: { retainedBytes: held }, tasks: { count: 0 } };
-  const mark = new MemoryMark({
+  const mark = new MemoryWatermark({
     clock,
     cluster: { self: 'a', members: () => members } as unknown as Cluster,
     owners: () => [{ state } as unknown as Owner],

@@ -1,8 +1,8 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import { checkpointBytes } from '../../../../src/broker/owner/checkpoint.ts';
-import { factsOf } from '../../../../src/broker/owner/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/task-fields.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
-import { type Retention, type Thrift, Upkeep } from '../../../../src/broker/owner/compactor.ts';
+import { type Retention, type CompactionPolicy, Compactor } from '../../../../src/broker/owner/compactor.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { census } from '../../../../src/api/admin/mailbox-totals.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
@@ -21,8 +21,8 @@ const RETENTION: Retention = {
   resultsPerMailbox: 2,
 };
 /** Everything pays at once. */
-const EAGER: Partial<Thrift> = { checkpointBytes: 1, checkpointShare: 0, wasteBytes: 1 };
-const NEVER: Partial<Thrift> = { checkpointBytes: Infinity, wasteBytes: Infinity };
+const EAGER: Partial<CompactionPolicy> = { checkpointBytes: 1, checkpointShare: 0, wasteBytes: 1 };
+const NEVER: Partial<CompactionPolicy> = { checkpointBytes: Infinity, wasteBytes: Infinity };
 
 /** One shard, its owner, and the upkeep of it. */
 class Shard {
@@ -31,17 +31,17 @@ class Shard {
   private readonly metrics = new Metrics({ clock: this.clock, taskTypes: 1 });
   /** Forwarded, and not yet in the other shard's log. */
   readonly forwarding: (() => void)[] = [];
-  private readonly thrift: Partial<Thrift>;
+  private readonly thrift: Partial<CompactionPolicy>;
   private readonly number: number;
   owner: Owner;
-  upkeep: Upkeep;
+  upkeep: Compactor;
   private results = 0;
 
-  constructor(thrift: Partial<Thrift>, number = 0) {
+  constructor(thrift: Partial<CompactionPolicy>, number = 0) {
     this.thrift = thrift;
     this.number = number;
     this.owner = this.start();
-    this.upkeep = new Upkeep(this.owner, this.log, this.clock, RETENTION, thrift);
+    this.upkeep = new Compactor(this.owner, this.log, this.clock, RETENTION, thrift);
   }
 
   private start(): Owner {
@@ -65,7 +65,7 @@ class Shard {
   restart(): void {
     this.owner.stop();
     this.owner = this.start();
-    this.upkeep = new Upkeep(this.owner, this.log, this.clock, RETENTION, this.thrift);
+    this.upkeep = new Compactor(this.owner, this.log, this.clock, RETENTION, this.thrift);
   }
 
   private append(bytes: Uint8Array): void {
@@ -92,7 +92,7 @@ class Shard {
   get tasks(): Map<string, number> {
     const { tasks } = this.owner.state;
     const slots = [...tasks.slots()].sort((a, b) => tasks.order[a]! - tasks.order[b]!);
-    return new Map(slots.map((slot) => [factsOf(this.owner.state, slot).id, slot]));
+    return new Map(slots.map((slot) => [fieldsOf(this.owner.state, slot).id, slot]));
   }
 
   cancel(...ids: readonly string[]): void {
@@ -280,7 +280,11 @@ describe('the log', () => {
 
 describe('a log that wants ten seconds between its truncations', () => {
   /** The seconds in which a shard was truncated that has a task in each of thirty. */
-  function truncations(thrift: Partial<Thrift>, prepare?: (shard: Shard) => void, number = 0): number[] {
+  function truncations(
+    thrift: Partial<CompactionPolicy>,
+    prepare?: (shard: Shard) => void,
+    number = 0,
+  ): number[] {
     const shard = new Shard({ ...EAGER, ...thrift }, number);
     Object.assign(shard.log, { truncateEveryMs: 10_000 });
     prepare?.(shard);
@@ -405,7 +409,7 @@ describe('what nobody asks for', () => {
     shard.turns();
     expect(shard.orders('dead:planner')).toHaveLength(1);
     shard.clock.advance(RETENTION.taskMs);
-    shard.owner.endings.revive(shard.tasks.get('died')!);
+    shard.owner.endings.redrive(shard.tasks.get('died')!);
     shard.clock.advance(RETENTION.taskMs - DAY);
     shard.turns();
     expect(shard.orders('planner')).toHaveLength(2);

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { Sink } from '../../../../src/broker/owner/consumer.ts';
-import { factsOf } from '../../../../src/broker/owner/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/task-fields.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record.ts';
@@ -32,7 +32,7 @@ test('an owner whose last words take long to write does not turn in circles when
 
   answers = false;
   let slot = -1;
-  for (const each of owner.state.tasks.slots()) if (factsOf(owner.state, each).id === 'waits') slot = each;
+  for (const each of owner.state.tasks.slots()) if (fieldsOf(owner.state, each).id === 'waits') slot = each;
   owner.cancel(slot, 'so that there is something to write', () => {});
   owner.handOver(() => {});
   const until = clock.now() + 2000;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { Journal } from '../../../../src/broker/owner/journal.ts';
-import { Tick } from '../../../../src/broker/owner/group-commit.ts';
+import { GroupCommitWindow } from '../../../../src/broker/owner/group-commit.ts';
 import type { HubError } from '../../../../src/std/errors.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { readOwnerHead } from '../../../../src/wire/records/owner-record.ts';
@@ -12,7 +12,7 @@ const SESSION = '00000000000000a1';
 
 class Desk {
   readonly clock: VirtualClock;
-  readonly tick: Tick;
+  readonly tick: GroupCommitWindow;
   readonly log = new HeldLog();
   readonly told: string[] = [];
   readonly warnings: string[] = [];
@@ -25,7 +25,7 @@ class Desk {
   /** `beside`: another shard of the same broker. */
   constructor(seed = 1, beside?: Desk) {
     this.clock = beside?.clock ?? new VirtualClock();
-    this.tick = beside?.tick ?? new Tick(this.clock, 3);
+    this.tick = beside?.tick ?? new GroupCommitWindow(this.clock, 3);
     this.journal = new Journal({
       log: this.log,
       clock: this.clock,

@@ -113,7 +113,7 @@ describe('what the rules place elsewhere', () => {
         for (const { mailbox, shard } of found) {
           expect(town.owned.shardOf(mailbox)).toBe(shard);
           const living = mailbox.replace('dead:', '').replace(/~\d$/, '');
-          const lanes = town.owned.lanes(living);
+          const lanes = town.owned.partitions(living);
           expect(lanes.concat(lanes.map((lane) => `dead:${lane}`))).toContain(mailbox);
         }
         for (const { state } of town.owners) expect(state.outbox.size).toBe(0);

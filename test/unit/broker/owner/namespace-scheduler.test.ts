@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { Consumer, Sink } from '../../../../src/broker/owner/consumer.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
-import { Turns } from '../../../../src/broker/owner/namespace-scheduler.ts';
+import { NamespaceScheduler } from '../../../../src/broker/owner/namespace-scheduler.ts';
 import { qualified } from '../../../../src/core/namespace.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { VirtualClock } from '../../../support/clock.ts';
@@ -25,7 +25,7 @@ class Crowd {
 
   constructor(weights: Readonly<Record<string, number>>) {
     const { clock, log } = this;
-    const turns = new Turns(clock, (namespace) => weights[namespace]!);
+    const turns = new NamespaceScheduler(clock, (namespace) => weights[namespace]!);
     this.owner = new Owner(ownerOptions({ clock, log, turns, strangersUntil: () => clock.now() }));
   }
 

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { Forwarder } from '../../../../src/broker/owner/outbox-relay.ts';
+import { OutboxRelay } from '../../../../src/broker/owner/outbox-relay.ts';
 import type { Journal } from '../../../../src/broker/owner/journal.ts';
 import { Outbox } from '../../../../src/core/shard/outbox.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
@@ -11,7 +11,7 @@ test('parcels of two epochs leave apart: a record counts on from the number of i
   for (const number of [1, 2, 1001, 1002])
     outbox.add(1, { number, mailbox: 'reply:planner', type: '', entry: new Uint8Array(8), sequence: 1 });
   const sent: number[][] = [];
-  const forwarder = new Forwarder({
+  const forwarder = new OutboxRelay({
     shard: 0,
     state: { outbox } as ShardState,
     journal: { record: { forwarded() {} }, touch() {} } as unknown as Journal,

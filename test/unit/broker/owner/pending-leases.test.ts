@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
-import { LeaseQueue } from '../../../../src/broker/owner/pending-leases.ts';
+import { PendingLeases } from '../../../../src/broker/owner/pending-leases.ts';
 
-function taken(queue: LeaseQueue, until: number): string[] {
+function taken(queue: PendingLeases, until: number): string[] {
   const leases: string[] = [];
   queue.take(until, Infinity, ({ slot, order, delivery, session }) =>
     leases.push(`${slot} ${order} ${delivery} ${session}`),
@@ -11,7 +11,7 @@ function taken(queue: LeaseQueue, until: number): string[] {
 
 describe('leases that are not written yet', () => {
   test('are taken out when they are old enough, oldest first, each once', () => {
-    const queue = new LeaseQueue();
+    const queue = new PendingLeases();
     queue.push(1, 10, 1, 'a', 100);
     queue.push(2, 20, 3, 'b', 105);
     queue.push(3, 30, 1, 'a', 110);
@@ -24,7 +24,7 @@ describe('leases that are not written yet', () => {
   });
 
   test('keep their order while more come than go, and after a crowd has gone', () => {
-    const queue = new LeaseQueue();
+    const queue = new PendingLeases();
     const seen: string[] = [];
     const lease = (slot: number): string => `${slot} ${2 ** 40 + slot} ${slot % 7} s${slot}`;
     for (let slot = 0; slot < 60_000; slot++) {
@@ -35,7 +35,7 @@ describe('leases that are not written yet', () => {
   });
 
   test('are not mixed up when thousands have gone through', () => {
-    const queue = new LeaseQueue();
+    const queue = new PendingLeases();
     const seen: number[] = [];
     for (let slot = 0; slot < 10_000; slot++) {
       queue.push(slot, slot, 1, slot % 2 ? 'odd' : 'even', slot);

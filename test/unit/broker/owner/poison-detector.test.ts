@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/consumer.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
-import { Trials } from '../../../../src/broker/owner/poison-detector.ts';
+import { PoisonDetector } from '../../../../src/broker/owner/poison-detector.ts';
 import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -21,7 +21,7 @@ const NOBODY = new Set<string>();
 class Hall {
   readonly clock = new VirtualClock();
   private readonly log = new MemoryLog({ clock: this.clock, shards: 2 });
-  private trials = new Trials(GRACE_MS);
+  private trials = new PoisonDetector(GRACE_MS);
   private owners = this.begin();
   private workers = 0;
   private readonly running = new Map<string, { lease: LeaseName; attempt: number }[]>();
@@ -29,7 +29,7 @@ class Hall {
   /** Another process takes over, and knows only the log. */
   restart(): void {
     for (const owner of this.owners) owner.stop();
-    this.trials = new Trials(GRACE_MS);
+    this.trials = new PoisonDetector(GRACE_MS);
     this.owners = this.begin();
   }
 

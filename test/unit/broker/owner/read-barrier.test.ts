@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { CatchUp } from '../../../../src/broker/owner/read-barrier.ts';
+import { ReadBarrier } from '../../../../src/broker/owner/read-barrier.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { HeldLog } from '../../../support/held-log.ts';
 
@@ -10,7 +10,7 @@ function store() {
     last: (_shard: number, done: (typeof asked)[0]) => void asked.push(done),
   });
   const shard = { applied: 0 };
-  const catchUp = new CatchUp({ log, shard: 0, applied: () => shard.applied });
+  const catchUp = new ReadBarrier({ log, shard: 0, applied: () => shard.applied });
   const told: string[] = [];
   return {
     asked,

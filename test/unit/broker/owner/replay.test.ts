@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Applier } from '../../../../src/broker/owner/replay.ts';
-import type { Applied } from '../../../../src/broker/owner/state-machine.ts';
+import { Replayer } from '../../../../src/broker/owner/replay.ts';
+import type { StateListener } from '../../../../src/broker/owner/state-machine.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
@@ -38,7 +38,7 @@ function decisions(write: (record: OwnerRecordWriter) => void, counter = 1): Uin
 
 class Reader {
   readonly state = new ShardState(2);
-  readonly applier = new Applier(this.state, new TextCache(64), KEY);
+  readonly applier = new Replayer(this.state, new TextCache(64), KEY);
   readonly told: string[] = [];
 
   /** From now on it is told what follows. */
@@ -48,7 +48,7 @@ class Reader {
       (...details: number[]): void => {
         this.told.push([what, ...details].join(' '));
       };
-    const applied: Applied = {
+    const applied: StateListener = {
       arrived: note('arrived'),
       movedHere: note('moved here'),
       queued: note('queued'),

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/consumer.ts';
-import type { Holders } from '../../../../src/broker/owner/lease-table.ts';
+import type { LeaseTable } from '../../../../src/broker/owner/lease-table.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { Throttling } from '../../../../src/broker/owner/throttling.ts';
 import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
@@ -167,7 +167,7 @@ test('no more begin in a period even if the mailbox is gone in between, however 
   const clock = new VirtualClock();
   const state = new ShardState(1);
   const throttles = new Throttles([{ mailboxes: '*', most: 1, perMs: 1000 }]);
-  const holders = { isHeld: () => false } as unknown as Holders;
+  const holders = { isHeld: () => false } as unknown as LeaseTable;
   const throttling = new Throttling({ state, holders, clock, throttles: () => throttles, look() {} });
   const begin = (name: string): number => {
     const mailbox = state.mailboxes.acquire(name);

@@ -1,11 +1,11 @@
 import { expect, test } from '@jest/globals';
-import { Alarms } from '../../../../src/broker/owner/timer-queue.ts';
+import { TimerQueue } from '../../../../src/broker/owner/timer-queue.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
 test('alarms of many tasks for the same time leave room for other things in between', () => {
   const clock = new VirtualClock();
   const events: (number | string)[] = [];
-  const alarms = new Alarms(clock, (slots) => {
+  const alarms = new TimerQueue(clock, (slots) => {
     events.push([...slots].length);
     clock.soon(() => events.push('others'));
   });

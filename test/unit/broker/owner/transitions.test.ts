@@ -1,17 +1,17 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { silent } from '../../../../src/std/logger.ts';
 import { describe, expect, test } from '@jest/globals';
-import { Atlas } from '../../../../src/core/placement/shard-map.ts';
-import { Applier } from '../../../../src/broker/owner/replay.ts';
-import { Endings } from '../../../../src/broker/owner/transitions.ts';
-import { Holders } from '../../../../src/broker/owner/lease-table.ts';
-import { Decided, Decisions } from '../../../../src/broker/owner/uncommitted.ts';
+import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
+import { Replayer } from '../../../../src/broker/owner/replay.ts';
+import { Transitions } from '../../../../src/broker/owner/transitions.ts';
+import { LeaseTable } from '../../../../src/broker/owner/lease-table.ts';
+import { PendingTransition, Uncommitted } from '../../../../src/broker/owner/uncommitted.ts';
 import { Journal } from '../../../../src/broker/owner/journal.ts';
-import { Parcels } from '../../../../src/broker/owner/outbox-writer.ts';
-import { Agenda } from '../../../../src/broker/owner/task-timers.ts';
-import { Recorder } from '../../../../src/broker/owner/watch-buffer.ts';
-import { Tick } from '../../../../src/broker/owner/group-commit.ts';
-import { Trials } from '../../../../src/broker/owner/poison-detector.ts';
+import { OutboxWriter } from '../../../../src/broker/owner/outbox-writer.ts';
+import { TaskTimers } from '../../../../src/broker/owner/task-timers.ts';
+import { WatchBuffer } from '../../../../src/broker/owner/watch-buffer.ts';
+import { GroupCommitWindow } from '../../../../src/broker/owner/group-commit.ts';
+import { PoisonDetector } from '../../../../src/broker/owner/poison-detector.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import { ReadyQueues } from '../../../../src/core/shard/ready-queues.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
@@ -21,7 +21,7 @@ import { Metrics } from '../../../../src/obs/metrics.ts';
 import { entryBody, entryHash } from '../../../../src/wire/records/entry.ts';
 import { readFailure } from '../../../../src/wire/records/failure-text.ts';
 import { ResultSchema, type Result } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { Posting } from '../../../../src/wire/records/owner-record.ts';
+import type { OutboxMessageFields } from '../../../../src/wire/records/owner-record.ts';
 import type { TaskFields } from '../../../../src/wire/native/task.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { VirtualClock } from '../../../support/clock.ts';
@@ -36,52 +36,52 @@ class Desk {
   readonly clock = new VirtualClock();
   readonly log = new HeldLog(SHARDS);
   readonly state = new ShardState(SHARDS);
-  readonly decisions = new Decisions();
+  readonly decisions = new Uncommitted();
   readonly metrics = new Metrics({ clock: this.clock, taskTypes: 10 });
-  private readonly applier = new Applier(this.state, new TextCache(64), idKey(''));
+  private readonly applier = new Replayer(this.state, new TextCache(64), idKey(''));
   private readonly journal = new Journal({
     log: this.log,
     clock: this.clock,
     random: new SeededRandom(1),
     logger: silent,
     shard: 0,
-    tick: new Tick(this.clock, 1),
+    tick: new GroupCommitWindow(this.clock, 1),
     leaseTag: () => undefined,
     applied: () => this.state.ownerSequence,
     fenced: (error) => {
       throw error;
     },
   });
-  private readonly holders = new Holders({
+  private readonly holders = new LeaseTable({
     shard: 0,
     state: this.state,
     ready: new ReadyQueues(this.state),
-    agenda: new Agenda(this.state, this.clock, () => {}),
+    agenda: new TaskTimers(this.state, this.clock, () => {}),
     subscriptions: new Subscriptions('round-robin'),
     decisions: this.decisions,
     journal: this.journal,
-    trials: new Trials(1000),
+    trials: new PoisonDetector(1000),
     maxRunMs: 0,
     retaken: () => {},
     aborted: () => {},
     freed: () => {},
     ended: () => {},
   });
-  readonly parcels = new Parcels({
+  readonly parcels = new OutboxWriter({
     shard: 0,
-    atlas: Atlas.plain(SHARDS),
+    atlas: ShardMap.plain(SHARDS),
     state: this.state,
     journal: this.journal,
     known: new TextCache(64),
   });
-  readonly endings = new Endings({
+  readonly endings = new Transitions({
     state: this.state,
     journal: this.journal,
     parcels: this.parcels,
     decisions: this.decisions,
     holders: this.holders,
-    trials: new Trials(1000),
-    recorder: new Recorder({ state: this.state, clock: this.clock, holders: this.holders }),
+    trials: new PoisonDetector(1000),
+    recorder: new WatchBuffer({ state: this.state, clock: this.clock, holders: this.holders }),
     shard: 0,
     delivery: { maxAttempts: 2, backoffInitialMs: 100, backoffMaxMs: 1000, maxRunMs: 0 },
     metrics: this.metrics,
@@ -138,7 +138,7 @@ class Desk {
 }
 
 /** The results that these records post, and where to. */
-function posted(records: readonly Uint8Array[]): { posting: Posting; result: Result }[] {
+function posted(records: readonly Uint8Array[]): { posting: OutboxMessageFields; result: Result }[] {
   return records
     .flatMap(postings)
     .map((posting) => ({ posting, result: fromBinary(ResultSchema, entryBody(posting.entry, 0)) }));
@@ -149,11 +149,11 @@ describe('a task that comes back for ever', () => {
     const desk = new Desk();
     const slot = desk.task({ requester: 'asker' });
     desk.state.tasks.deliveries[slot] = 0xfffe;
-    desk.endings.giveBack(slot, NOW);
+    desk.endings.requeue(slot, NOW);
     expect(desk.said()).toEqual(['release']);
     desk.decisions.clear(slot);
     desk.state.tasks.deliveries[slot] = 0xffff;
-    desk.endings.giveBack(slot, NOW);
+    desk.endings.requeue(slot, NOW);
     const [posting] = posted(desk.written());
     expect(posting?.result).toMatchObject({
       outcome: Outcome.failed,
@@ -182,7 +182,7 @@ describe('a task that was completed', () => {
       contentTypeEnd: 0,
     };
     desk.endings.succeed(slot, 'worker', { ...payload, headers: undefined }, NOW);
-    expect(desk.decisions.decided[slot]).toBe(Decided.ending);
+    expect(desk.decisions.decided[slot]).toBe(PendingTransition.ending);
     const records = desk.written();
     expect(records.map((record) => operations(record).map((one) => one.split(' ')[0]))).toEqual([
       ['finish', 'post'],
@@ -228,7 +228,7 @@ describe('a task that was completed', () => {
 
   test('has results whose names differ by where they go: placement rules may bring them together later on', () => {
     const desk = new Desk();
-    const atlas = Atlas.plain(SHARDS);
+    const atlas = ShardMap.plain(SHARDS);
     const asking = (shard: number): string =>
       Array.from({ length: 100 }, (_, index) => `asker-${index}`).find(
         (name) => atlas.shardOf(`reply:${name}`) === shard,
@@ -303,7 +303,7 @@ describe('a delivery that failed', () => {
     expect(release(1, 0)).toContain(` ${NOW + 200}`);
     expect(release(7, 0)).toContain(` ${NOW + 1000}`);
     expect(release(0, 77)).toContain(` ${NOW + 77}`);
-    expect(desk.decisions.decided[slot]).toBe(Decided.returning);
+    expect(desk.decisions.decided[slot]).toBe(PendingTransition.returning);
   });
 
   test('of the last attempt makes it a dead letter, and tells its requester, in one record', () => {
@@ -332,7 +332,7 @@ describe('a delivery that failed', () => {
       const range = { payloadStart: 0, payloadEnd, contentTypeStart: payloadEnd, contentTypeEnd };
       const by = { executor: 'worker', payload: { bytes, ...range, headers: undefined } };
       const slot = desk.task();
-      desk.endings.giveUp(slot, 'rejected', 'it broke', NOW, by);
+      desk.endings.deadLetter(slot, 'rejected', 'it broke', NOW, by);
       for (const record of desk.written()) desk.replay(record);
       return readFailure(desk.state.deaths.get(slot)!.error).error;
     };
@@ -366,8 +366,8 @@ describe('a delivery that failed', () => {
   test('counts the delivery whose record is on its way', () => {
     const desk = new Desk();
     const slot = desk.task();
-    desk.decisions.decided[slot] = Decided.leasing;
-    desk.endings.giveBack(slot, NOW);
+    desk.decisions.decided[slot] = PendingTransition.leasing;
+    desk.endings.requeue(slot, NOW);
     expect(operations(desk.written()[0]!)[0]).toBe(`release ${desk.state.tasks.order[slot]} 7 ${slot} 1 0 0`);
   });
 });
@@ -375,7 +375,7 @@ describe('a delivery that failed', () => {
 describe('a task whose time has passed', () => {
   test('is a dead letter, and its requester learns that it was never tried', () => {
     const desk = new Desk();
-    desk.endings.giveUp(desk.task({ requester: 'asker' }), 'deadline', 'too late', NOW);
+    desk.endings.deadLetter(desk.task({ requester: 'asker' }), 'deadline', 'too late', NOW);
     const [{ result }] = posted(desk.written()) as [ReturnType<typeof posted>[0]];
     expect(result).toMatchObject({ outcome: Outcome.expired, attempts: 0, error: 'too late' });
     expect(desk.metrics.taskTypes.of('ocr').expired.value).toBe(1);
@@ -386,7 +386,7 @@ describe('a task whose time has passed', () => {
     const slot = desk.task({ requester: 'asker' });
     desk.endings.retry(slot, 'the model was busy', 0, NOW);
     desk.written();
-    desk.decisions.decided[slot] = Decided.nothing;
+    desk.decisions.decided[slot] = PendingTransition.nothing;
     desk.endings.overdue(slot, true, NOW);
     expect(posted(desk.written()).map(({ result }) => result.error)).toEqual([
       'the deadline passed after an attempt that failed: the model was busy',
@@ -395,7 +395,7 @@ describe('a task whose time has passed', () => {
 
   test('if it is a result, is gone without a word', () => {
     const desk = new Desk();
-    desk.endings.giveUp(desk.result(), 'retention', '', NOW);
+    desk.endings.deadLetter(desk.result(), 'retention', '', NOW);
     expect(desk.said()).toEqual(['finish']);
   });
 });

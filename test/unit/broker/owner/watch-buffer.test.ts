@@ -1,12 +1,12 @@
 import { create } from '@bufbuild/protobuf';
 import { beforeEach, expect, test } from '@jest/globals';
-import type { Recorder } from '../../../../src/broker/owner/watch-buffer.ts';
+import type { WatchBuffer } from '../../../../src/broker/owner/watch-buffer.ts';
 import type { WatchTasksResponse } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState, WatchTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Town } from '../../../support/town.ts';
 
 let town: Town;
-const recorder = (): Recorder => town.owners[town.edge.shardOf('planner')]!.recorder;
+const recorder = (): WatchBuffer => town.owners[town.edge.shardOf('planner')]!.recorder;
 const read = (after = '', types: string[] = [], mailbox = 'planner'): WatchTasksResponse =>
   recorder().read(create(WatchTasksRequestSchema, { mailbox, types, after }));
 const ids = ({ events }: WatchTasksResponse): string[] => events.map(({ id }) => id);

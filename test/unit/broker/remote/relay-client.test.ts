@@ -1,9 +1,9 @@
 import { describe, expect, test } from '@jest/globals';
 import type { ConsumerSpec } from '../../../../src/broker/owner/consumer.ts';
 import { seatOf } from '../../../../src/broker/sessions/binding.ts';
-import type { EdgeSession } from '../../../../src/broker/sessions/registry.ts';
-import { Relay } from '../../../../src/broker/remote/relay-client.ts';
-import { Trials } from '../../../../src/broker/owner/poison-detector.ts';
+import type { LocalSession } from '../../../../src/broker/sessions/registry.ts';
+import { RelayClient } from '../../../../src/broker/remote/relay-client.ts';
+import { PoisonDetector } from '../../../../src/broker/owner/poison-detector.ts';
 import type { Claim, Cluster } from '../../../../src/cluster/cluster.ts';
 import type { Link } from '../../../../src/cluster/link.ts';
 import { HubError } from '../../../../src/std/errors.ts';
@@ -21,7 +21,7 @@ const SESSION = {
   client: 'test',
   connected: true,
   seats: () => [],
-} as unknown as EdgeSession;
+} as unknown as LocalSession;
 const UNAVAILABLE = new HubError('unavailable', 'it is being taken over');
 const TOO_LATE = new HubError('precondition', 'the lease has ended');
 
@@ -36,11 +36,11 @@ class FakeOwner {
   readonly told: string[] = [];
   /** What the sessions are called that it was told of. */
   readonly refs: number[] = [];
-  private readonly relay: Relay;
+  private readonly relay: RelayClient;
   private readonly written = new ByteWriter(1024);
   private readonly reader = new EdgeOpsReader();
 
-  constructor(peer: string, relay: Relay) {
+  constructor(peer: string, relay: RelayClient) {
     this.relay = relay;
     this.link = { peer, writer: this.written, ready: true, touch() {}, close() {} };
     relay.opened(this.link);
@@ -77,7 +77,7 @@ class FakeOwner {
 /** A relay that has to settle one lease, and the answers to that. */
 class Bench {
   readonly clock = new VirtualClock();
-  readonly relay: Relay;
+  readonly relay: RelayClient;
   readonly answers: (string | undefined)[] = [];
   /** An owner of this broker has the shard, and has not heard yet that it was replaced. */
   served = false;
@@ -85,10 +85,10 @@ class Bench {
   private counter = 0;
 
   constructor() {
-    this.relay = new Relay({
+    this.relay = new RelayClient({
       cluster: { claim: () => this.claim } as unknown as Cluster,
       clock: this.clock,
-      trials: new Trials(1000),
+      trials: new PoisonDetector(1000),
       shards: () => 1,
       serves: () => this.served,
       replaced: () => {},

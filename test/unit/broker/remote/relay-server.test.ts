@@ -3,12 +3,12 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import type { Barrier } from '../../../../src/broker/remote/takeover-barrier.ts';
-import { Guests } from '../../../../src/broker/remote/relay-server.ts';
+import type { TakeoverBarrier } from '../../../../src/broker/remote/takeover-barrier.ts';
+import { RelayServer } from '../../../../src/broker/remote/relay-server.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import type { ProgressDesk } from '../../../../src/broker/sessions/progress.ts';
-import type { Sessions } from '../../../../src/broker/sessions/registry.ts';
-import type { Shards } from '../../../../src/broker/shard-manager.ts';
+import type { ProgressFanout } from '../../../../src/broker/sessions/progress.ts';
+import type { SessionRegistry } from '../../../../src/broker/sessions/registry.ts';
+import type { ShardManager } from '../../../../src/broker/shard-manager.ts';
 import type { Link } from '../../../../src/cluster/link.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
@@ -45,12 +45,12 @@ class Tasks {
 /** Guests, and the edge that tells of one of them. */
 class Bench {
   owner = new Tasks();
-  private readonly guests = new Guests({
+  private readonly guests = new RelayServer({
     clock: new VirtualClock(),
-    shards: { owner: () => this.owner as unknown as Owner } as unknown as Shards,
-    sessions: { get: () => undefined, relay: () => {}, lose: () => {} } as unknown as Sessions,
-    progress: {} as ProgressDesk,
-    barrier: {} as Barrier,
+    shards: { owner: () => this.owner as unknown as Owner } as unknown as ShardManager,
+    sessions: { get: () => undefined, relay: () => {}, lose: () => {} } as unknown as SessionRegistry,
+    progress: {} as ProgressFanout,
+    barrier: {} as TakeoverBarrier,
   });
 
   /** Opens a link on which the edge says that a task is completed, and reads the answer to that. */

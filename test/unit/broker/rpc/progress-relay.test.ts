@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { Posted } from '../../../../src/broker/rpc/progress-relay.ts';
-import { ProgressPost } from '../../../../src/broker/rpc/progress-relay.ts';
+import { ProgressRelay } from '../../../../src/broker/rpc/progress-relay.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { Neighbourhood } from '../../../support/peers.ts';
@@ -26,7 +26,7 @@ function three() {
   const posts = desks.map((desk) => {
     const peers = hood.add(desk.id);
     const shards = { count: 1, owner: () => undefined };
-    return new ProgressPost(new Router({ cluster: peers.cluster, peers, clock, shards }), desk);
+    return new ProgressRelay(new Router({ cluster: peers.cluster, peers, clock, shards }), desk);
   });
   const [, b, c] = desks as [Desk, Desk, Desk];
   const post = (taskId: string, percent: number, everywhere = false): void =>

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { Done } from '../../../../src/std/done.ts';
-import type { Codec, Question } from '../../../../src/broker/rpc/method.ts';
-import type { Served, ShardAnswerer, ShardQuestion } from '../../../../src/broker/rpc/router.ts';
+import type { Codec, RpcMethod } from '../../../../src/broker/rpc/method.ts';
+import type { Served, ShardRpcHandler, ShardRpc } from '../../../../src/broker/rpc/router.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { VirtualClock } from '../../../support/clock.ts';
@@ -14,17 +14,17 @@ const json: Codec<unknown> = {
   read: (bytes) => JSON.parse(bytes.toString()) as unknown,
 };
 
-const WHO: Question<string, string> = {
+const WHO: RpcMethod<string, string> = {
   name: 'Who',
   request: json as Codec<string>,
   response: json as Codec<string>,
 };
 
 /** Three brokers, two shards each. */
-function three(answerer?: (id: string) => ShardAnswerer<string, string>, repeatable = true) {
+function three(answerer?: (id: string) => ShardRpcHandler<string, string>, repeatable = true) {
   const clock = new VirtualClock();
   const hood = new Neighbourhood(clock);
-  const questions: ShardQuestion<string, string>[] = [];
+  const questions: ShardRpc<string, string>[] = [];
   const routers: Router[] = [];
   const ids = ['a', 'b', 'c'];
   for (const id of ids) {
@@ -32,9 +32,9 @@ function three(answerer?: (id: string) => ShardAnswerer<string, string>, repeata
     const shards = { count: SHARDS, owner: (shard: number) => peers.owner(shard) };
     const router = new Router({ cluster: peers.cluster, peers, clock, shards });
     routers.push(router);
-    const plain: ShardAnswerer<string, string> = (request, some, done) =>
+    const plain: ShardRpcHandler<string, string> = (request, some, done) =>
       done(undefined, `${id} ${request} ${some.join()}`);
-    questions.push(router.aboutShards(WHO, repeatable, answerer?.(id) ?? plain));
+    questions.push(router.defineShardRpc(WHO, repeatable, answerer?.(id) ?? plain));
   }
   for (let shard = 0; shard < SHARDS; shard++) hood.serve(shard, ids[Math.floor(shard / 2)]!);
   return { clock, hood, questions, routers, first: questions[0]! };

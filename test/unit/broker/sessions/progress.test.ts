@@ -2,8 +2,8 @@ import { describe, expect, test } from '@jest/globals';
 import { qualified } from '../../../../src/core/namespace.ts';
 import type { Consumer, Progress } from '../../../../src/broker/owner/consumer.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import { ProgressDesk } from '../../../../src/broker/sessions/progress.ts';
-import { type EdgeSession, Sessions } from '../../../../src/broker/sessions/registry.ts';
+import { ProgressFanout } from '../../../../src/broker/sessions/progress.ts';
+import { type LocalSession, SessionRegistry } from '../../../../src/broker/sessions/registry.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';
 import { Subscriptions } from '../../../../src/core/shard/subscription.ts';
 import { Metrics } from '../../../../src/obs/metrics.ts';
@@ -13,10 +13,10 @@ class Desk {
   private readonly clock = new VirtualClock();
   private readonly state = new ShardState(1);
   private readonly subscriptions = new Subscriptions<Consumer>('round-robin');
-  private readonly sessions = new Sessions(this.clock, 1000, false, () => {});
+  private readonly sessions = new SessionRegistry(this.clock, 1000, false, () => {});
   /** Who was told, and how far the task is. */
   readonly told: string[] = [];
-  readonly progress = new ProgressDesk(
+  readonly progress = new ProgressFanout(
     this.sessions,
     // Finding who listens is all that is asked of an owner here.
     () => ({ state: this.state, subscriptions: this.subscriptions }) as unknown as Owner,
@@ -34,7 +34,7 @@ class Desk {
       connected,
       tell: this.note(session),
       replaced() {},
-    } as unknown as EdgeSession);
+    } as unknown as LocalSession);
   }
 
   attach(name: string, mailbox: string, listener = false): void {

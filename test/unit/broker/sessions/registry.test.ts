@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { type EdgeSession, Sessions } from '../../../../src/broker/sessions/registry.ts';
+import { type LocalSession, SessionRegistry } from '../../../../src/broker/sessions/registry.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
 const GRACE = 10_000;
@@ -7,12 +7,12 @@ const GRACE = 10_000;
 class Desk {
   readonly clock = new VirtualClock();
   readonly gone: string[] = [];
-  readonly sessions = new Sessions(this.clock, GRACE, false, (session) => this.gone.push(session));
+  readonly sessions = new SessionRegistry(this.clock, GRACE, false, (session) => this.gone.push(session));
 
-  connect(session: string, agents = 1, incarnation = 1): EdgeSession {
+  connect(session: string, agents = 1, incarnation = 1): LocalSession {
     // The registry goes by no more than this.
     const known = { session, agents, incarnation, connected: true, replaced() {} };
-    const registered = known as unknown as EdgeSession;
+    const registered = known as unknown as LocalSession;
     this.sessions.connect(registered);
     return registered;
   }

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { Knowing } from '../../../../src/broker/tasks/duplicate-check.ts';
-import { KnownTasks } from '../../../../src/broker/tasks/duplicate-check.ts';
+import { DuplicateCheck } from '../../../../src/broker/tasks/duplicate-check.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
@@ -20,7 +20,7 @@ function two() {
     const owner = (shard: number): Knowing | undefined =>
       peers.owner(shard) && { knows: ([first]) => first === 7, catchUp };
     const shards = { count: 2, owner: (shard: number) => peers.owner(shard) };
-    return new KnownTasks(new Router({ cluster: peers.cluster, peers, clock, shards }), owner);
+    return new DuplicateCheck(new Router({ cluster: peers.cluster, peers, clock, shards }), owner);
   });
   hood.serve(0, 'a');
   hood.serve(1, 'b');
@@ -68,7 +68,7 @@ test('a task that is in the log is known, also while its owner has yet to read i
   clock.advance(10);
   const peers = new Neighbourhood(clock).add('a');
   const shards = { count: 1, owner: () => owner };
-  const tasks = new KnownTasks(
+  const tasks = new DuplicateCheck(
     new Router({ cluster: peers.cluster, peers: undefined, clock, shards }),
     () => owner,
   );

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import {
   checkPlacementRules,
-  lane,
+  partition,
   laneOf,
   PlacementTable,
   type PlacementRule,
@@ -110,15 +110,15 @@ describe('placement', () => {
   });
 
   test('the parts of a split capability are chosen by number', () => {
-    expect([0, 1, 2, 3, 4].map((number) => lane('type:ocr', 3, number))).toEqual([
+    expect([0, 1, 2, 3, 4].map((number) => partition('type:ocr', 3, number))).toEqual([
       'type:ocr~0',
       'type:ocr~1',
       'type:ocr~2',
       'type:ocr~0',
       'type:ocr~1',
     ]);
-    expect(lane('type:ocr', 1, 7)).toBe('type:ocr');
-    expect(lane('type:ocr~1', 3, 0)).toBe('type:ocr~1');
+    expect(partition('type:ocr', 1, 7)).toBe('type:ocr');
+    expect(partition('type:ocr~1', 3, 0)).toBe('type:ocr~1');
   });
 
   test.each([

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import type { Berth } from '../../../../src/core/placement/session-affinity.ts';
-import { homeOf, overflow } from '../../../../src/core/placement/session-affinity.ts';
+import type { BrokerLoad } from '../../../../src/core/placement/session-affinity.ts';
+import { preferredBroker, overflow } from '../../../../src/core/placement/session-affinity.ts';
 
 describe('the home of a session', () => {
   test.each([
@@ -11,11 +11,11 @@ describe('the home of a session', () => {
     ['is elsewhere if that is worth a reconnect', { self: 2, a: 1, b: 4.1 }, 'b'],
     ['is nowhere if nobody has', {}, undefined],
   ])('%s', (_, ties, home) => {
-    expect(homeOf('self', new Map(Object.entries(ties)))).toBe(home);
+    expect(preferredBroker('self', new Map(Object.entries(ties)))).toBe(home);
   });
 });
 
-const berth = (id: string, sessions: number, loadScore = 0): Berth => ({ id, sessions, loadScore });
+const berth = (id: string, sessions: number, loadScore = 0): BrokerLoad => ({ id, sessions, loadScore });
 
 describe('sessions overflow', () => {
   test('to the broker that has fewest', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Atlas } from '../../../../src/core/placement/shard-map.ts';
+import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
 import type { PoolMember } from '../../../../src/core/placement/assignment.ts';
 import { assignPools, UNASSIGNED } from '../../../../src/core/placement/assignment.ts';
 import { fnv1aText } from '../../../../src/std/hash/fnv1a.ts';
@@ -22,8 +22,8 @@ function layout(...rules: PlacementRule[]): Layout {
   return { pools: POOLS, rules: { version: 1, defaultPool: 'default', rules } };
 }
 
-function atlas(...rules: PlacementRule[]): Atlas {
-  return new Atlas(layout(...rules));
+function atlas(...rules: PlacementRule[]): ShardMap {
+  return new ShardMap(layout(...rules));
 }
 
 function member(id: string, pool: string): PoolMember {
@@ -34,7 +34,7 @@ describe('where mailboxes live', () => {
   test('is the shard of their hash while there are no rules, however it is asked for', () => {
     fc.assert(
       fc.property(fc.stringMatching(/^(reply:|dead:|type:)?[a-z]{1,9}$/), (mailbox) => {
-        const plain = Atlas.plain(16);
+        const plain = ShardMap.plain(16);
         expect(plain.shardOf(mailbox)).toBe(shardOf(mailbox, 16));
         expect(plain.shardOfBytes(Buffer.from(mailbox), mailbox)).toBe(shardOf(mailbox, 16));
         expect(atlas().shardOf(mailbox)).toBe(shardOf(mailbox, 16));
@@ -64,7 +64,7 @@ describe('where mailboxes live', () => {
   });
 
   test('is another one once the layout has changed', () => {
-    const one = Atlas.plain(16);
+    const one = ShardMap.plain(16);
     expect(one.isUntouched).toBe(true);
     one.change(atlas({ pool: 'hot', agents: 'planner' }).layout);
     expect([one.isUntouched, one.place('planner').pool]).toEqual([false, 'hot']);
@@ -72,17 +72,17 @@ describe('where mailboxes live', () => {
 
   test('of the parts of a split capability are as many shards as there can be, and each task has one of them', () => {
     const split = atlas({ pool: 'hot', taskTypes: 'ocr', spread: 8 });
-    const lanes = split.lanes('type:ocr');
+    const lanes = split.partitions('type:ocr');
     expect(lanes).toEqual(Array.from({ length: 8 }, (_, number) => `type:ocr~${number}`));
     expect(new Set(lanes.map((lane) => split.shardOf(lane))).size).toBe(8);
-    expect(split.lanes('type:ocr~3')).toEqual(['type:ocr~3']);
-    expect(split.lanes('dead:type:ocr')).toEqual(lanes.map((lane) => `dead:${lane}`));
-    expect(split.lanes('planner')).toEqual(['planner']);
+    expect(split.partitions('type:ocr~3')).toEqual(['type:ocr~3']);
+    expect(split.partitions('dead:type:ocr')).toEqual(lanes.map((lane) => `dead:${lane}`));
+    expect(split.partitions('planner')).toEqual(['planner']);
     expect(split.shardOf('dead:type:ocr~3')).toBe(split.shardOf('type:ocr~3'));
     fc.assert(
       fc.property(fc.nat(0xffffffff), (word) => {
-        expect(split.laneOf('type:ocr', word)).toBe(`type:ocr~${word % 8}`);
-        expect(split.laneOf('planner', word)).toBe('planner');
+        expect(split.partitionOf('type:ocr', word)).toBe(`type:ocr~${word % 8}`);
+        expect(split.partitionOf('planner', word)).toBe('planner');
       }),
     );
   });

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Outbox, type Parcel } from '../../../../src/core/shard/outbox.ts';
+import { Outbox, type OutboxMessage } from '../../../../src/core/shard/outbox.ts';
 
-const parcel = (number: number, sequence = number): Parcel => ({
+const parcel = (number: number, sequence = number): OutboxMessage => ({
   number,
   mailbox: 'reply:planner',
   type: '',

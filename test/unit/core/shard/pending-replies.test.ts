@@ -1,11 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
-import { Awaiting } from '../../../../src/core/shard/pending-replies.ts';
+import { PendingReplies } from '../../../../src/core/shard/pending-replies.ts';
 
 const asked = (mailbox: string, requester = 'planner') => ({ mailbox, type: 'ocr', requester });
 
 describe('who asked for a task that nobody acknowledges', () => {
   test('is known by its id, in that mailbox or in any', () => {
-    const awaiting = new Awaiting();
+    const awaiting = new PendingReplies();
     awaiting.add('1', asked('a'));
     awaiting.add('1', asked('b'));
     expect([awaiting.get('1', 'b'), awaiting.get('1'), awaiting.get('1', 'c'), awaiting.get('2')]).toEqual([
@@ -17,7 +17,7 @@ describe('who asked for a task that nobody acknowledges', () => {
   });
 
   test('is forgotten per mailbox when the last result has come', () => {
-    const awaiting = new Awaiting();
+    const awaiting = new PendingReplies();
     for (const mailbox of ['a', 'b']) awaiting.add('1', asked(mailbox));
     awaiting.delete('1', 'a');
     awaiting.delete('1', 'a');
@@ -28,14 +28,14 @@ describe('who asked for a task that nobody acknowledges', () => {
   });
 
   test('is whoever asked last, and is not counted twice', () => {
-    const awaiting = new Awaiting();
+    const awaiting = new PendingReplies();
     awaiting.add('1', asked('a', 'before'));
     awaiting.add('1', asked('a', 'now'));
     expect([awaiting.size, awaiting.get('1')]).toEqual([1, asked('a', 'now')]);
   });
 
   test('is forgotten when too many others have asked since', () => {
-    const awaiting = new Awaiting(2);
+    const awaiting = new PendingReplies(2);
     for (const id of ['1', '2', '1', '3']) awaiting.add(id, asked('a'));
     expect([...awaiting.entries()].map(([id]) => id)).toEqual(['1', '3']);
     awaiting.clear();
@@ -46,19 +46,19 @@ describe('who asked for a task that nobody acknowledges', () => {
     ['tasks', 'x'],
     ['long names', 'x'.repeat(200)],
   ])('is not forgotten because another namespace has asked for many %s', (_, name) => {
-    const awaiting = new Awaiting(100, 10_000);
+    const awaiting = new PendingReplies(100, 10_000);
     awaiting.add('1', asked('globex\u001fa'));
     for (let number = 0; number < 1000; number++) awaiting.add(`${name}${number}`, asked('acme\u001fa'));
     expect(awaiting.get('1')).toEqual(asked('globex\u001fa'));
     expect(awaiting.get(`${name}999`)).toBeDefined();
     expect(awaiting.get(`${name}1`)).toBeUndefined();
-    const again = new Awaiting(100, 10_000);
+    const again = new PendingReplies(100, 10_000);
     for (const [id, awaited] of awaiting.entries()) again.add(id, awaited);
     expect([...again.entries()]).toEqual([...awaiting.entries()]);
   });
 
   test('is what a naive model says, however many have come and gone', () => {
-    const awaiting = new Awaiting(50);
+    const awaiting = new PendingReplies(50);
     let model: [string, string][] = [];
     for (let turn = 0; turn < 20_000; turn++) {
       const id = String((turn * 7919) % 83);
@@ -78,17 +78,17 @@ describe('who asked for a task that nobody acknowledges', () => {
   });
 
   test('comes out of its own entries just as it was', () => {
-    const awaiting = new Awaiting(4);
+    const awaiting = new PendingReplies(4);
     for (const [id, mailbox] of ['1a', '2a', '1b', '3a', '2b', '4a'] as const)
       awaiting.add(id!, asked(mailbox!));
     awaiting.delete('2', 'a');
-    const again = new Awaiting(4);
+    const again = new PendingReplies(4);
     for (const [id, awaited] of awaiting.entries()) again.add(id, awaited);
     expect([...again.entries()]).toEqual([...awaiting.entries()]);
   });
 
   test('with long names is fewer, so that a checkpoint of all fits into a record', () => {
-    const awaiting = new Awaiting();
+    const awaiting = new PendingReplies();
     const long = 'ü'.repeat(250);
     for (let number = 0; number < 10_000; number++)
       awaiting.add(`${number}${long}`, { mailbox: long, type: long, requester: long });

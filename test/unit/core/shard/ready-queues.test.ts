@@ -29,7 +29,7 @@ class Shard {
   }
 
   lookAtAll(): void {
-    this.ready.wake(this.mailbox());
+    this.ready.unpark(this.mailbox());
     this.ready.reconsider(this.mailbox());
   }
 
@@ -89,15 +89,15 @@ describe('the next task of a mailbox', () => {
       shard.arrive({ type }),
     );
     const mailbox = shard.mailbox();
-    ready.setAside(song!);
-    expect([other, picture].map((slot) => ready.isAsleep(slot!))).toEqual([true, false]);
-    ready.setAside(other!);
+    ready.park(song!);
+    expect([other, picture].map((slot) => ready.isParked(slot!))).toEqual([true, false]);
+    ready.park(other!);
     ready.setUnwanted(picture!);
-    ready.wake(mailbox, new Set(['paint', 'dance']));
+    ready.unpark(mailbox, new Set(['paint', 'dance']));
     expect([ready.peek(mailbox), ready.count(mailbox)]).toEqual([last, 4]);
     ready.reconsider(mailbox);
     expect(ready.peek(mailbox)).toBe(picture);
-    ready.wake(mailbox, new Set(['sing']));
+    ready.unpark(mailbox, new Set(['sing']));
     expect(shard.takeAll()).toEqual([song, picture, other, last]);
   });
 
@@ -105,10 +105,10 @@ describe('the next task of a mailbox', () => {
     const shard = new Shard();
     const { ready } = shard;
     const [first, second] = [shard.arrive(), shard.arrive()];
-    ready.setAside(first);
-    ready.setAside(second);
+    ready.park(first);
+    ready.park(second);
     const urgent = shard.arrive({ priority: 4 });
-    expect(ready.isAsleep(urgent)).toBe(false);
+    expect(ready.isParked(urgent)).toBe(false);
     expect(shard.takeAll()).toEqual([urgent]);
     ready.remove(first);
     expect(shard.takeAll()).toEqual([second]);
@@ -157,8 +157,8 @@ describe('the next task of a mailbox', () => {
             equal(sorted.arrive({ priority, type }), slot);
             waiting.push(slot);
           } else if (waiting.length > 0 && what <= 2) {
-            sorted.ready[what === 1 ? 'setUnwanted' : 'setAside'](waiting[pick % waiting.length]!);
-          } else if (what === 3) sorted.ready.wake(sorted.mailbox(), new Set([type]));
+            sorted.ready[what === 1 ? 'setUnwanted' : 'park'](waiting[pick % waiting.length]!);
+          } else if (what === 3) sorted.ready.unpark(sorted.mailbox(), new Set([type]));
           else {
             sorted.lookAtAll();
             const slot = plain.take();

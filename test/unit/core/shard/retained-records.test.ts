@@ -1,11 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Batches } from '../../../../src/core/shard/retained-records.ts';
+import { RetainedRecords } from '../../../../src/core/shard/retained-records.ts';
 import { NONE, orderOf } from '../../../../src/core/shard/task-table.ts';
 
 describe("the log's records that still hold something", () => {
   test('keep their bytes until the last task has gone', () => {
-    const batches = new Batches();
+    const batches = new RetainedRecords();
     const id = batches.open(5, new Uint8Array(100), 2);
     batches.retain(id);
     batches.release(id);
@@ -16,7 +16,7 @@ describe("the log's records that still hold something", () => {
   });
 
   test('say where a task of theirs is, by sequence and index', () => {
-    const batches = new Batches();
+    const batches = new RetainedRecords();
     const id = batches.open(5, new Uint8Array(9), 3);
     expect(batches.place(id, orderOf(5, 2), 44)).toBe(true);
     expect([batches.slotAt(5, 2), batches.slotAt(5, 1), batches.slotAt(6, 2)]).toEqual([44, NONE, NONE]);
@@ -26,7 +26,7 @@ describe("the log's records that still hold something", () => {
   });
 
   test("of an owner's record, the order of a task says nothing", () => {
-    const batches = new Batches();
+    const batches = new RetainedRecords();
     const id = batches.open(9, new Uint8Array(9), 0);
     expect(batches.place(id, orderOf(5, 2), 44)).toBe(false);
     expect([batches.slotAt(9, 2), batches.slotAt(5, 2)]).toEqual([NONE, NONE]);
@@ -36,7 +36,7 @@ describe("the log's records that still hold something", () => {
   test('the oldest of them is the one with the lowest sequence, in whatever order they end', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(1000), { maxLength: 300 }), (picks) => {
-        const batches = new Batches();
+        const batches = new RetainedRecords();
         const live = new Map<number, number>();
         let sequence = 0;
         for (const pick of picks) {
@@ -56,7 +56,7 @@ describe("the log's records that still hold something", () => {
   });
 
   test('the numbers of thousands of short-lived ones stay small', () => {
-    const batches = new Batches();
+    const batches = new RetainedRecords();
     let highest = 0;
     for (let sequence = 1; sequence <= 10_000; sequence++) {
       const id = batches.open(sequence, new Uint8Array(1), 1);

@@ -2,11 +2,11 @@
 import { deepEqual } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { type Death, Outcome, outranks, ShardState } from '../../../../src/core/shard/state.ts';
+import { type DeadLetterInfo, Outcome, outranks, ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE, orderOf, State } from '../../../../src/core/shard/task-table.ts';
 import { Feeder } from '../../../support/shard.ts';
 
-const DEATH: Death = { reason: 'attempts', error: 'it failed', at: 1234 };
+const DEATH: DeadLetterInfo = { reason: 'attempts', error: 'it failed', at: 1234 };
 
 class Shard {
   readonly state = new ShardState(1);
@@ -82,7 +82,7 @@ describe('a task', () => {
     const { state } = shard;
     const slot = shard.feeder.task({ deadline: 900, flags: Flag.deadline | Flag.answers });
     shard.lease(slot, 'worker');
-    state.kill(slot, 1, DEATH, true);
+    state.deadLetter(slot, 1, DEATH, true);
     expect([shard.figures('planner'), shard.figures('dead:planner')]).toEqual([
       undefined,
       { queued: 1, leased: 0, bytes: 10 },
@@ -113,24 +113,24 @@ describe('the cut of the log', () => {
   }
 
   test('is never above what was not repeated by a checkpoint, nor above the last owner record', () => {
-    expect(new ShardState(1).cut()).toBe(0);
+    expect(new ShardState(1).truncationPoint()).toBe(0);
     const { state } = checkpointed();
-    expect(state.cut()).toBe(90);
+    expect(state.truncationPoint()).toBe(90);
     state.checkpointCut = 80;
-    expect(state.cut()).toBe(80);
+    expect(state.truncationPoint()).toBe(80);
   });
 
   test('is never above a record with a live task, or one with a parcel that was not forwarded', () => {
     const { state, feeder } = checkpointed();
     const [first, second] = [feeder.task(), feeder.task()];
-    expect(state.cut()).toBe(1);
+    expect(state.truncationPoint()).toBe(1);
     state.finish(first, Outcome.succeeded);
-    expect(state.cut()).toBe(2);
-    state.kill(second, 1, DEATH, true);
-    expect(state.cut()).toBe(2);
+    expect(state.truncationPoint()).toBe(2);
+    state.deadLetter(second, 1, DEATH, true);
+    expect(state.truncationPoint()).toBe(2);
     state.outbox.add(0, { number: 1, mailbox: '', type: '', entry: new Uint8Array(0), sequence: 40 });
     state.finish(second, Outcome.cancelled);
-    expect(state.cut()).toBe(40);
+    expect(state.truncationPoint()).toBe(40);
   });
 
   test('moves on when the bytes of a task stand elsewhere, where it is found as before', () => {
@@ -139,9 +139,17 @@ describe('the cut of the log', () => {
     const copy = state.batches.open(50, new Uint8Array(30), 0);
     state.relocate(slot, copy, 4);
     state.batches.release(copy);
-    expect([state.cut(), state.find(orderOf(1, 0), 7), state.tasks.offset[slot]]).toEqual([50, slot, 4]);
+    expect([state.truncationPoint(), state.find(orderOf(1, 0), 7), state.tasks.offset[slot]]).toEqual([
+      50,
+      slot,
+      4,
+    ]);
     state.finish(slot, Outcome.succeeded);
-    expect([state.cut(), state.find(orderOf(1, 0), 7), state.batches.retainedBytes]).toEqual([90, NONE, 0]);
+    expect([state.truncationPoint(), state.find(orderOf(1, 0), 7), state.batches.retainedBytes]).toEqual([
+      90,
+      NONE,
+      0,
+    ]);
   });
 });
 
@@ -161,7 +169,7 @@ test('the figures are the sums of the tasks, whatever happens to them', () => {
         else if (what === 2 && !dead) shard.lease(slot, `s${which}`);
         else if (what === 3 && !dead) state.release(slot, 1, 0, true);
         else if (what === 4) state.finish(slot, Outcome.succeeded);
-        else if (what === 5 && !dead) state.kill(slot, 1, DEATH, true);
+        else if (what === 5 && !dead) state.deadLetter(slot, 1, DEATH, true);
         else if (what === 6 && dead) state.revive(slot, 0);
         else {
           const batch = state.batches.open(10_000 + pick, new Uint8Array(1), 0);

@@ -2,7 +2,7 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import type { AdminOptions } from '../../../../src/frontend/native/admin-service.ts';
-import { AdminEdge } from '../../../../src/frontend/native/admin-service.ts';
+import { AdminService } from '../../../../src/frontend/native/admin-service.ts';
 import type { DrainResponse } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { DrainRequestSchema } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { ANYBODY } from '../../../support/admission.ts';
@@ -23,7 +23,7 @@ function drainable(
     sessions: sessions(),
     activeTasks: 0,
   });
-  const { drain } = new AdminEdge({
+  const { drain } = new AdminService({
     broker,
     clock: world.clock,
     status: { drain: { start() {}, cancel() {}, status } },

@@ -3,9 +3,9 @@ import { connect } from 'node:http2';
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import type { Door } from '../../../../src/auth/access-control.ts';
+import type { AccessControl } from '../../../../src/auth/access-control.ts';
 import type { NativeOptions } from '../../../../src/frontend/native/broker-service.ts';
-import { NativeEdge } from '../../../../src/frontend/native/broker-service.ts';
+import { BrokerService } from '../../../../src/frontend/native/broker-service.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { pathOf, serviceDefinition } from '../../../../src/wire/native/service.ts';
@@ -24,9 +24,9 @@ test('while the log can not keep up, who publishes is not read, and everybody el
   const world = new SimBrokers(1, { taskBytes: 4_000_000 });
   const [one] = world.start('a');
   const { broker, door: sessions } = one!;
-  const door: Pick<Door, 'admit'> = { admit: (_caller, done) => done(undefined, ANYBODY) };
+  const door: Pick<AccessControl, 'admit'> = { admit: (_caller, done) => done(undefined, ANYBODY) };
   const options = { broker, clock: world.clock, door, sessions } as unknown as NativeOptions;
-  const { connect } = new NativeEdge(options).implementation();
+  const { connect } = new BrokerService(options).implementation();
   const [publisher, worker] = [new TestCall(), new TestCall()];
   for (const call of [publisher, worker]) {
     call.to(connect);
@@ -54,13 +54,13 @@ test('what a client says while its token is verified is not lost', async () => {
   const [one] = world.start('a');
   const { broker, door: sessions } = one!;
   let admit: (() => void) | undefined;
-  const door: Pick<Door, 'admit'> = {
+  const door: Pick<AccessControl, 'admit'> = {
     admit: (_caller, done) => void (admit = () => done(undefined, ANYBODY)),
   };
   const options = { broker, clock: world.clock, door, sessions } as unknown as NativeOptions;
   const service = {
     definition: serviceDefinition(Broker, ['connect', 'publish']),
-    implementation: new NativeEdge(options).implementation(),
+    implementation: new BrokerService(options).implementation(),
   };
   await using served = await grpcPort([service]);
   const client = connect(`http://127.0.0.1:${served.port}`);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Catalog } from '../../../../src/log/file/record-index.ts';
+import { RecordIndex } from '../../../../src/log/file/record-index.ts';
 
 interface Place {
   readonly segment: number;
@@ -22,7 +22,7 @@ describe('Catalog', () => {
     );
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 2 ** 40 }), fc.array(step, { maxLength: 30 }), (start, steps) => {
-        const catalog = new Catalog(start);
+        const catalog = new RecordIndex(start);
         const model = new Map<number, Place>();
         let first = start;
         let next = start;
@@ -67,7 +67,7 @@ describe('Catalog', () => {
   });
 
   test('of a shard that was forgotten as a whole begins where it goes on', () => {
-    const catalog = new Catalog(1);
+    const catalog = new RecordIndex(1);
     for (let sequence = 1; sequence <= 5000; sequence++) catalog.put(sequence, 1, sequence, 10);
     catalog.drop(5001);
     expect(catalog).toMatchObject({ first: 5001, next: 5001, bytes: 0 });
@@ -77,7 +77,7 @@ describe('Catalog', () => {
   });
 
   test('knows what is absent', () => {
-    const catalog = new Catalog(1);
+    const catalog = new RecordIndex(1);
     catalog.put(3, 7, 0, 5);
     const stretches: number[][] = [];
     catalog.stretches(1, 4, (...stretch) => stretches.push(stretch));

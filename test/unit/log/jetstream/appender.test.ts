@@ -4,7 +4,7 @@ import { headers } from 'nats';
 import { Appender } from '../../../../src/log/jetstream/appender.ts';
 import type { Stream } from '../../../../src/log/jetstream/stream-state.ts';
 import type { Append } from '../../../../src/log/log.ts';
-import { API, natsFault } from '../../../../src/nats/errors.ts';
+import { API, fromNatsError } from '../../../../src/nats/errors.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import type { Outcome } from '../../../support/log-reader.ts';
 import { owner, tasks } from '../../../support/log-reader.ts';
@@ -155,6 +155,6 @@ test.each([
   ['has no leader', 10008],
 ])('an append that is refused since JetStream %s may be tried again', (_, code) => {
   const refused = { api_error: { err_code: code, description: 'not now' } };
-  const { code: kind, retryAfterMs } = natsFault(refused, 'appending');
+  const { code: kind, retryAfterMs } = fromNatsError(refused, 'appending');
   expect({ kind, retryAfterMs }).toEqual({ kind: 'unavailable', retryAfterMs: 500 });
 });

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import type { JetStreamManager, Msg, NatsConnection } from 'nats';
-import { Allowance } from '../../../../src/log/byte-semaphore.ts';
+import { ByteSemaphore } from '../../../../src/log/byte-semaphore.ts';
 import type { StreamReaderOptions } from '../../../../src/log/jetstream/reader.ts';
 import { StreamReader } from '../../../../src/log/jetstream/reader.ts';
 import { API } from '../../../../src/nats/errors.ts';
@@ -67,7 +67,7 @@ class Stream {
     this.reader = new StreamReader({
       following: link,
       replaying: link,
-      replays: new Allowance(1),
+      replays: new ByteSemaphore(1),
       account: { isForbidden: false },
       clock: this.clock,
       stream: 's',

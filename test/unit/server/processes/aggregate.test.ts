@@ -4,9 +4,9 @@ import { healthDocument } from '../../../../src/api/admin/health.ts';
 import type { Capacity } from '../../../../src/wire/documents/capacity.ts';
 import { readCapacity, writeCapacity } from '../../../../src/wire/documents/capacity.ts';
 import {
-  togetherCapacity,
-  togetherDrain,
-  togetherHealth,
+  aggregateCapacity,
+  aggregateDrain,
+  aggregateHealth,
 } from '../../../../src/server/processes/aggregate.ts';
 import type { WorkerHealth } from '../../../../src/server/processes/aggregate.ts';
 
@@ -35,7 +35,7 @@ function capacity(figure: number, shards: readonly number[]): Capacity {
 }
 
 describe('the load of several workers', () => {
-  const two = togetherCapacity('hub', 2, [
+  const two = aggregateCapacity('hub', 2, [
     [1, capacity(3, [0, 2])],
     [2, capacity(5, [1])],
   ]);
@@ -74,7 +74,7 @@ describe('the load of several workers', () => {
   test('says as whom they are logged in to NATS only if that is so of all of them', () => {
     const as = (natsUser: string, figure: number): Capacity => ({ ...capacity(figure, []), natsUser });
     const user = (...documents: Capacity[]): string | undefined =>
-      togetherCapacity(
+      aggregateCapacity(
         'hub',
         2,
         documents.map((document, at) => [at + 1, document] as const),
@@ -95,17 +95,17 @@ describe('the drain of several workers', () => {
     ({ state, shards: count, sessions: count, activeTasks: count }) as const;
 
   test('has ended when that of each has', () => {
-    expect(togetherDrain(true, [left('drained', 0), left('draining', 2)])).toEqual(left('draining', 2));
-    expect(togetherDrain(true, [left('drained', 0), left('drained', 0)])).toEqual(left('drained', 0));
+    expect(aggregateDrain(true, [left('drained', 0), left('draining', 2)])).toEqual(left('draining', 2));
+    expect(aggregateDrain(true, [left('drained', 0), left('drained', 0)])).toEqual(left('drained', 0));
   });
 
   test('has not ended while one has yet to hear of it', () => {
-    expect(togetherDrain(true, [left('drained', 0), left('serving', 0)]).state).toBe('draining');
+    expect(aggregateDrain(true, [left('drained', 0), left('serving', 0)]).state).toBe('draining');
   });
 
   test('needs nothing of those that are gone', () => {
-    expect(togetherDrain(true, [])).toEqual(left('drained', 0));
-    expect(togetherDrain(false, [left('serving', 1), left('serving', 2)])).toEqual(left('serving', 3));
+    expect(aggregateDrain(true, [])).toEqual(left('drained', 0));
+    expect(aggregateDrain(false, [left('serving', 1), left('serving', 2)])).toEqual(left('serving', 3));
   });
 });
 
@@ -123,7 +123,7 @@ describe('the health of several workers', () => {
   };
   const verdicts = (...workers: WorkerHealth[]) => {
     const said = workers.map((worker, at) => [at + 1, worker] as const);
-    const health = togetherHealth({ version: '1.0.0', uptimeMs: 1, now: 0 }, said);
+    const health = aggregateHealth({ version: '1.0.0', uptimeMs: 1, now: 0 }, said);
     return [healthDocument(health, 'life').status, healthDocument(health, 'readiness').status];
   };
   const ready: WorkerHealth = { state: 'ready', health: fit };

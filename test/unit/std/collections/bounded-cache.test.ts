@@ -1,13 +1,13 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { RecentKeys } from '../../../../src/std/collections/bounded-cache.ts';
+import { BoundedCache } from '../../../../src/std/collections/bounded-cache.ts';
 
 describe('what was said lately', () => {
   test('holds the last of what was set, and at most twice as much', () => {
     const keys = fc.array(fc.integer({ min: 0, max: 30 }), { maxLength: 100 });
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 10 }), keys, (least, said) => {
-        const recent = new RecentKeys<number>(least);
+        const recent = new BoundedCache<number>(least);
         said.forEach((key, index) => recent.set(key, index));
         const distinct = [...new Set(said.toReversed())];
         for (const key of distinct.slice(0, least)) expect(recent.get(key)).toBe(said.lastIndexOf(key));
@@ -18,7 +18,7 @@ describe('what was said lately', () => {
   });
 
   test('holds fewer if they weigh more, each as heavy as it was said last', () => {
-    const recent = new RecentKeys<number>(10, (weight) => weight);
+    const recent = new BoundedCache<number>(10, (weight) => weight);
     recent.set('a', 9);
     recent.set('a', 1);
     for (const key of ['b', 'c']) recent.set(key, 4);
@@ -30,7 +30,7 @@ describe('what was said lately', () => {
   });
 
   test('forgets at once what is deleted, however old', () => {
-    const recent = new RecentKeys<string>(2);
+    const recent = new BoundedCache<string>(2);
     for (const key of ['a', 'b', 'c']) recent.set(key, key);
     recent.delete('a');
     recent.delete('c');

@@ -2,11 +2,11 @@
 import { equal } from 'node:assert/strict';
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Names } from '../../../../src/std/collections/string-interner.ts';
+import { StringInterner } from '../../../../src/std/collections/string-interner.ts';
 
 describe('names', () => {
   test('the same string has the same id until its last reference is released', () => {
-    const names = new Names();
+    const names = new StringInterner();
     const planner = names.acquire('planner');
     const coder = names.acquire('coder');
     expect(names.acquire('planner')).toBe(planner);
@@ -21,7 +21,7 @@ describe('names', () => {
   });
 
   test('ids are dense and a freed one is used again', () => {
-    const names = new Names();
+    const names = new StringInterner();
     const ids = ['a', 'b', 'c'].map((text) => names.acquire(text));
     expect(ids).toEqual([0, 1, 2]);
     names.release(1);
@@ -31,11 +31,11 @@ describe('names', () => {
   });
 
   test.each([
-    ['text', (names: Names, id: number) => names.text(id)],
-    ['retain', (names: Names, id: number) => names.retain(id)],
-    ['release', (names: Names, id: number) => names.release(id)],
+    ['text', (names: StringInterner, id: number) => names.text(id)],
+    ['retain', (names: StringInterner, id: number) => names.retain(id)],
+    ['release', (names: StringInterner, id: number) => names.release(id)],
   ])('%s of an id that is not in use is an error', (_, act) => {
-    const names = new Names();
+    const names = new StringInterner();
     names.release(names.acquire('a'));
     expect(() => act(names, 0)).toThrow('not in use');
     expect(() => act(names, 1)).toThrow('not in use');
@@ -47,7 +47,7 @@ describe('names', () => {
     const operation = fc.record({ act: fc.constantFrom('acquire', 'retain', 'release'), text: fc.nat(8) });
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 200, size: 'max' }), (operations) => {
-        const names = new Names();
+        const names = new StringInterner();
         const model = new Map<string, { id: number; references: number }>();
         for (const { act, text: number } of operations) {
           const text = `agent-${number}`;

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { rmSync, writeFileSync } from 'node:fs';
 import type { TlsMaterial } from '../../../../src/transport/tls/certificates.ts';
-import { CertificateWatch } from '../../../../src/transport/tls/reloader.ts';
+import { CertificateReloader } from '../../../../src/transport/tls/reloader.ts';
 import type { Logger } from '../../../../src/std/logger.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { Authority, MountedSecret } from '../../../support/authority.ts';
@@ -15,7 +15,7 @@ afterAll(() => authority.remove());
 describe('certificates that change', () => {
   let clock: VirtualClock;
   let secret: MountedSecret;
-  let watch: CertificateWatch;
+  let watch: CertificateReloader;
   let counted: string[];
   let errors: string[];
   let used: string[];
@@ -25,7 +25,7 @@ describe('certificates that change', () => {
     secret = new MountedSecret(first, authority.cert);
     [counted, errors, used] = [[], [], []];
     const logger: Logger = { ...silent, error: (_, message) => errors.push(message) };
-    watch = new CertificateWatch({
+    watch = new CertificateReloader({
       files: secret,
       clientCertificates: 'require',
       reloadMs: RELOAD_MS,

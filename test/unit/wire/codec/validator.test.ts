@@ -3,14 +3,14 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TaskMessageSchema } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
-import { WellFormed } from '../../../../src/wire/codec/validator.ts';
+import { MessageValidator } from '../../../../src/wire/codec/validator.ts';
 import { count, MALFORMED, NO_TEXT, part } from '../../../support/proto.ts';
 import { task } from '../arbitrary.ts';
 
-const tasks = new WellFormed(TaskSchema);
-const messages = new WellFormed(TaskMessageSchema);
+const tasks = new MessageValidator(TaskSchema);
+const messages = new MessageValidator(TaskMessageSchema);
 
-function check(form: WellFormed, bytes: Uint8Array): void {
+function check(form: MessageValidator, bytes: Uint8Array): void {
   form.check(bytes, 0, bytes.length);
 }
 

@@ -13,10 +13,10 @@ import {
 } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { EventBus } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
-import { kindOfText, Names } from '../../../../src/wire/native/namespace-mapper.ts';
+import { kindOfText, NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 
-const acme = Names.of('acme');
-const plain = Names.of('');
+const acme = NamespaceMapper.of('acme');
+const plain = NamespaceMapper.of('');
 
 /**
  * Every text of every message that is neither a name nor words of the broker. A new field must be put here, or into
@@ -92,10 +92,10 @@ describe('what a message says', () => {
   });
 
   test('must not have names that say a namespace, in none of them', () => {
-    for (const names of [plain, acme, Names.of('other-one')]) {
+    for (const names of [plain, acme, NamespaceMapper.of('other-one')]) {
       const mailbox = qualified('acme', 'planner');
       expect(() => names.entering(create(GetTaskRequestSchema, { mailbox }))).toThrow('mailbox');
-      expect(() => names.enter(mailbox, 'mailbox')).toThrow('control characters');
+      expect(() => names.qualify(mailbox, 'mailbox')).toThrow('control characters');
     }
   });
 
@@ -103,7 +103,7 @@ describe('what a message says', () => {
     const answer = create(ListMailboxesResponseSchema, {
       mailboxes: [{ mailbox: 'planner' }, { mailbox: qualified('acme', 'planner') }],
     });
-    for (const names of [plain, Names.of('globex')])
+    for (const names of [plain, NamespaceMapper.of('globex')])
       expect(() => names.leaving(answer)).toThrow('another namespace');
     expect(
       acme.leaving(create(ListMailboxesResponseSchema, { mailboxes: [answer.mailboxes[1]!] })).mailboxes,

@@ -6,7 +6,7 @@ import { Flag, Kind } from '../../../../src/core/shard/task-table.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import { SettlementScan } from '../../../../src/wire/native/client-frame.ts';
 import {
-  EchoScan,
+  ResultFieldsScan,
   priorityOf,
   rehashed,
   runOf,
@@ -272,7 +272,7 @@ describe('a result', () => {
         const encoded = encode(fields);
         const { id, type, requester, contextId } = taskFacts(encoded);
         const around = Buffer.concat([before, encoded, after]);
-        const echo = new EchoScan();
+        const echo = new ResultFieldsScan();
         echo.read(around, before.length, before.length + encoded.length);
         const ending = { to: 'x', outcome: 1, executor, error: '', attempts: 1, finishedAtMs: 1 };
         const writer = new ByteWriter();
