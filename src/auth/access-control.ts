@@ -1,5 +1,5 @@
 import type { PeerCertificate } from 'node:tls';
-import type { Handler } from '../grpc/call.ts';
+import type { Handler } from '../transport/grpc/call.ts';
 import type { Done } from '../std/done.ts';
 import type { BrokerResponse, BrokerRpc } from '../broker/rpc/router.ts';
 import {

@@ -1,5 +1,5 @@
 import { EventEmitter } from 'node:events';
-import type { Respond, ServerCall, Status } from '../../src/grpc/call.ts';
+import type { Respond, ServerCall, Status } from '../../src/transport/grpc/call.ts';
 
 /** A call whose client says what the test tells it to, for as long as it is read, and takes what it is told to. */
 export class TestCall extends EventEmitter {

@@ -5,7 +5,7 @@ import { seatOf } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
 import { CreditWindow } from '../../core/credit.ts';
-import type { ServerCall } from '../../grpc/call.ts';
+import type { ServerCall } from '../../transport/grpc/call.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';

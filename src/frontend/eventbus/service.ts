@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../broker/broker.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import { checkAgentId, checkMailbox, replyMailbox } from '../../core/mailbox-name.ts';
-import type { Respond, ServerCall } from '../../grpc/call.ts';
+import type { Respond, ServerCall } from '../../transport/grpc/call.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';

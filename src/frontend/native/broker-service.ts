@@ -4,7 +4,7 @@ import { unserved } from '../../broker/rpc/unavailable.ts';
 import type { CallMetadata } from '../../broker/ingress/ingress.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import { checkQualified } from '../../core/namespace.ts';
-import type { ServerCall } from '../../grpc/call.ts';
+import type { ServerCall } from '../../transport/grpc/call.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';

@@ -2,7 +2,7 @@ import type { DescFile, DescService } from '@bufbuild/protobuf';
 import { toBinary } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 import { ReflectionService } from '@grpc/reflection';
-import type { Handler } from '../../grpc/call.ts';
+import type { Handler } from './call.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 import type { Service } from './server.ts';
 

@@ -1,5 +1,5 @@
 import type { DescService } from '@bufbuild/protobuf';
-import type { Handler } from '../../grpc/call.ts';
+import type { Handler } from './call.ts';
 import type { RequestOf, ResponseOf } from '../../wire/native/service.ts';
 
 /** The handlers of a service. The methods in `Raw` get and return bytes. */

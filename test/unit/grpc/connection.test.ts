@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { connect } from 'node:http2';
 import { afterEach, expect, test } from '@jest/globals';
-import type { ServerCall } from '../../../src/grpc/call.ts';
+import type { ServerCall } from '../../../src/transport/grpc/call.ts';
 import type { Connection, ConnectionOptions } from '../../../src/grpc/connection.ts';
 import type { Clock } from '../../../src/std/clock.ts';
 import { CERTIFICATE } from '../../support/certificate.ts';

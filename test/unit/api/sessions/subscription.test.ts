@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { Broker } from '../../../../src/broker/broker.ts';
 import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
 import { Subscription } from '../../../../src/api/sessions/subscription.ts';
-import type { ServerCall } from '../../../../src/grpc/call.ts';
+import type { ServerCall } from '../../../../src/transport/grpc/call.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { Delivery } from '../../../../src/wire/native/delivery.ts';
 import { ANYBODY } from '../../../support/admission.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { Broker } from '../../../../src/broker/broker.ts';
 import { grpcHealth } from '../../../../src/frontend/ops/grpc-health.ts';
-import type { Handler } from '../../../../src/grpc/call.ts';
+import type { Handler } from '../../../../src/transport/grpc/call.ts';
 import { TestCall } from '../../../support/call.ts';
 
 test('nothing is kept for who watches a service that does not exist', () => {

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { reflection } from '../../../../src/transport/grpc/reflection.ts';
-import type { Handler } from '../../../../src/grpc/call.ts';
+import type { Handler } from '../../../../src/transport/grpc/call.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestCall } from '../../../support/call.ts';
 

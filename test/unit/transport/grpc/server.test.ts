@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect } from 'node:http2';
 import { connect as connectTcp } from 'node:net';
 import { expect, test } from '@jest/globals';
-import type { Method } from '../../../../src/grpc/call.ts';
+import type { Method } from '../../../../src/transport/grpc/call.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { identityMethod } from '../../../../src/wire/native/service.ts';
 import { Authority, MountedSecret } from '../../../support/authority.ts';

@@ -2,10 +2,10 @@ import { once } from 'node:events';
 import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
 import { connect } from 'node:http2';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
-import type { ServerCall } from '../../../src/grpc/call.ts';
-import { ECHO, EchoPort } from '../../support/echo-port.ts';
-import { grpcMessage } from '../../support/http2.ts';
-import { until } from '../../support/inbox.ts';
+import type { ServerCall } from '../../../../src/transport/grpc/call.ts';
+import { ECHO, EchoPort } from '../../../support/echo-port.ts';
+import { grpcMessage } from '../../../support/http2.ts';
+import { until } from '../../../support/inbox.ts';
 
 let port: EchoPort;
 let client: ClientHttp2Session;

@@ -2,12 +2,12 @@ import { EventEmitter } from 'node:events';
 import type { PeerCertificate } from 'node:tls';
 import { TLSSocket } from 'node:tls';
 import type { MethodDefinition, StatusObject } from '@grpc/grpc-js';
-import type { Clock, Timer } from '../std/clock.ts';
-import { HubError, limitReached } from '../std/errors.ts';
-import { encodeHeaders } from './header-decoder.ts';
-import { MessageReader } from './message-reader.ts';
-import { Reason } from './protocol.ts';
-import type { Receiver, Stream } from './stream.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
+import { HubError, limitReached } from '../../std/errors.ts';
+import { encodeHeaders } from '../../grpc/header-decoder.ts';
+import { MessageReader } from '../../grpc/message-reader.ts';
+import { Reason } from '../../grpc/protocol.ts';
+import type { Receiver, Stream } from '../../grpc/stream.ts';
 
 /** A gRPC status: the end of every call. */
 export type Status = Pick<StatusObject, 'code' | 'details'> & Partial<Pick<StatusObject, 'metadata'>>;
