@@ -89,8 +89,6 @@ export interface Log {
   readonly durability: Durability;
   /** The number of machines that have an acknowledged append. Default: 1. */
   readonly copies?: number;
-  /** Whether an append is on its way at once. Default: it waits for the others of this turn of the event loop. */
-  readonly sendsAtOnce?: boolean;
   /** If each truncation holds up appends: a shard should have only one in this many milliseconds. Default: none. */
   readonly truncateEveryMs?: number | undefined;
   /** The number of shards, which {@link grow} can increase. */

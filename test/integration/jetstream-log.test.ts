@@ -370,67 +370,6 @@ describe('when NATS fails', () => {
   }, 60_000);
 });
 
-describe('a log that reads what it appends', () => {
-  async function reading(log: Log): Promise<Reading> {
-    const recorder = new Recorder();
-    const begun = log.read(0, 1, recorder);
-    await recorder.isCaughtUp();
-    return begun;
-  }
-
-  test.each([
-    ['needs no answers: the records say that they are stored', 'interval', 0],
-    ['waits for the answers if they promise a flush', 'always', 3],
-  ] as const)('%s', async (_, sync, count) => {
-    const figures = new NatsMetrics();
-    // Its time stands still, so that it never finds a record late.
-    const log = await open(await serve(), { sync, figures, clock: new VirtualClock() });
-    await reading(log);
-    const answers = (): number => Object.fromEntries(figures.receivedMessages())['writing']!;
-    const before = answers();
-    expect(await append(log, 0, tasks('task'))).toBe(1);
-    expect(await append(log, 0, owner('decision', 0))).toBe(2);
-    expect(await append(log, 0, owner('decision', 2))).toBe(3);
-    expect(answers() - before).toBe(count);
-  });
-
-  test('asks at once if the reading ends before a record has come back', async () => {
-    const log = await open(await serve(), { clock: new VirtualClock() });
-    const begun = await reading(log);
-    const outcome = append(log, 0, tasks('task'));
-    begun.stop();
-    expect(await outcome).toBe(1);
-  });
-
-  test('always asks if there are replicas', async () => {
-    const cluster = await NatsServer.cluster(3);
-    servers.push(...cluster);
-    const log = await patiently(() => open(cluster[0]!, { prefix: 'asks', replicas: 3 }));
-    await reading(log);
-    const nats = await connect({ servers: cluster[0]!.url });
-    const sent = nats.subscribe(tasksSubject('asks', 0), { max: 1 });
-    await nats.flush();
-    await persist(log, 0, tasks('task'));
-    let reply;
-    for await (const message of sent) reply = message.reply;
-    await nats.close();
-    expect(reply).toMatch(/^_INBOX/);
-  }, 60_000);
-
-  test.each<[string, Append, Outcome]>([
-    ['of a former owner', owner('decision', 0), 'aborted'],
-    ['that has no room', tasks('x'.repeat(20_000)), 'exhausted'],
-    ['that is stored already', { ...tasks('task'), id: 'once' }, 1],
-  ])('learns the fate of an append %s all the same', async (_, record, outcome) => {
-    const log = await open(await serve(), { maxBytesPerShard: 10_000 });
-    await append(log, 0, { ...tasks('task'), id: 'once' });
-    await append(log, 0, owner('epoch'));
-    await reading(log);
-    expect(await append(log, 0, record)).toBe(outcome);
-    expect(await readAll(log, 0)).toHaveLength(2);
-  });
-});
-
 describe('what NATS holds', () => {
   test('one stream per shard, one consumer per reading, and none that nobody reads', async () => {
     const server = await serve();

@@ -17,7 +17,6 @@ export class HeldLog implements Log {
   readonly durability = 'memory';
   readonly generation = 'held';
   readonly shards: number;
-  sendsAtOnce = false;
   /** Everything that was appended, answered or not. */
   readonly appends: Held[] = [];
   private answered = 0;

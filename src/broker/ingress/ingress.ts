@@ -39,11 +39,6 @@ const BESIDE_BYTES = 64 * 1024;
 /** The most tasks of a batch that may repeat: to find out when each is due can take a millisecond. */
 const MOST_SCHEDULES = 100;
 
-/** A record of this many bytes is worth its own write to the network, and need not wait for more. */
-const AMPLE_BYTES = 8 * 1024;
-/** Only so many bytes of a turn of the event loop hurry. With more, the broker is busy, and large records count more. */
-const HURRIED_BYTES = 48 * 1024;
-
 /** What the ingress needs to know about shards. The answers may be slightly out of date. */
 export interface Capacity {
   /** The error if the log of the shard has no room for tasks. `waiting` bytes are already on their way to it. */
@@ -187,8 +182,6 @@ export class Ingress {
   private scan: TaskScan;
   /** How many tasks of the current batch repeat. */
   private schedules = 0;
-  /** Bytes of the batches that have hurried in this turn of the event loop. */
-  private hurried = 0;
   private appended = 0;
   private made = 0;
   private readonly idPrefix: string;
@@ -231,7 +224,6 @@ export class Ingress {
       else if (tooMany && index >= batchTasks) this.refuse(ticket, index, tooMany);
       else this.accept(bytes, tasks.start(index), tasks.end(index), index, publication, closed);
     }
-    if (this.options.log.sendsAtOnce === true && tasks.bytes >= AMPLE_BYTES) this.hurry(tasks.bytes);
   }
 
   /** Appends parcels from the outbox of the shard `source` to the log of `destination`. */
@@ -463,17 +455,6 @@ export class Ingress {
       pending.scheduled = false;
       this.flush(shard, pending);
     });
-  }
-
-  /** Appends the ample records of the current batch now, so that the log stores them while other input is read. */
-  private hurry(bytes: number): void {
-    if (this.hurried >= HURRIED_BYTES) return;
-    if (this.hurried === 0) this.options.clock.soon(() => (this.hurried = 0));
-    this.hurried += bytes;
-    for (const shard of this.asked.keys()) {
-      const pending = this.pending[shard];
-      if (pending && pending.writer.length >= AMPLE_BYTES) this.flush(shard, pending);
-    }
   }
 
   private seal(pending: Pending): void {

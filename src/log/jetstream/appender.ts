@@ -17,8 +17,6 @@ interface Pending {
   readonly sentAt: number;
   /** Milliseconds until the next attempt, if JetStream can't decide yet. */
   waitMs: number;
-  /** Whether JetStream was asked for an answer. */
-  isAsked: boolean;
 }
 
 /** Options of {@link Appender}. */
@@ -28,8 +26,6 @@ export interface AppenderOptions {
   readonly clock: Clock;
   /** The prefix of the inbox for answers. */
   readonly inboxes: string;
-  /** Whether a record that comes back is as good as an answer, and comes as soon. */
-  readonly echoes: boolean;
 }
 
 interface Answer {
@@ -43,12 +39,6 @@ const ANSWER_MS = 2000;
 const UNDECIDED_MS = 1;
 /** The upper limit of that wait. It keeps a leader that can't store the append from being flooded with copies. */
 const UNDECIDED_MAX_MS = 128;
-/** A record that has not come back after these milliseconds, or at most twice as many, is sent again with a question. */
-const ECHO_MS = 25;
-/** For how many milliseconds all appends to its stream ask then. A slow NATS must not get everything twice. */
-const ASKING_MS = 5000;
-/** Larger records always ask: beside them an answer costs little, and sending them again costs much. */
-const ECHO_BYTES = 64 * 1024;
 const ID = 'Nats-Msg-Id';
 
 /**
@@ -57,33 +47,22 @@ const ID = 'Nats-Msg-Id';
  * Every append carries its id, so retries within 30 s are stored only once. An owner's append also carries the sequence
  * number of the last owner record that it knows, which JetStream compares. If JetStream refuses the append, the last
  * owner record shows whether an earlier attempt of the same append was stored after all.
- *
- * If this process reads the stream, the record itself comes back once it is stored. That echo says all that an answer
- * would, so none is asked for, which saves a third of the messages. Only refusals go unheard then, so an append without
- * an echo is soon sent again, and asks.
  */
 export class Appender {
   connected = true;
   private readonly nats: NatsConnection;
   private readonly jsm: JetStreamManager;
   private readonly clock: Clock;
-  private readonly echoes: boolean;
   private readonly inbox: string;
   private readonly pending = new ChurnMap<number, Pending>();
-  /** The token of the last append that began without a question, by its subject in NATS. */
-  private readonly unasked = new Map<string, number>();
-  /** Until when the appends to a stream ask, in elapsed milliseconds. */
-  private readonly asking = new Map<Stream, number>();
   private sent = 0;
-  private isWatching = false;
   private whenIdle: (() => void)[] = [];
 
-  constructor({ nats, jsm, clock, inboxes, echoes }: AppenderOptions) {
+  constructor({ nats, jsm, clock, inboxes }: AppenderOptions) {
     this.inbox = createInbox(inboxes);
     this.nats = nats;
     this.jsm = jsm;
     this.clock = clock;
-    this.echoes = echoes;
     nats.subscribe(`${this.inbox}.*`, {
       callback: (error, message) => {
         if (error === null) this.answer(message);
@@ -97,33 +76,16 @@ export class Appender {
       this.clock.soon(() => done(undecided('NATS is not connected'), 0));
       return;
     }
-    const subject = stream.subjects[append.subject];
-    const isAsked = this.pending.has(this.unasked.get(subject) ?? 0) || !this.expectsEcho(stream, append);
     const token = ++this.sent;
-    const pending = { stream, append, done, sentAt: this.clock.now(), waitMs: UNDECIDED_MS, isAsked };
+    const pending = { stream, append, done, sentAt: this.clock.now(), waitMs: UNDECIDED_MS };
     this.pending.set(token, pending);
     this.send(token, pending);
-    if (isAsked) return;
-    this.unasked.set(subject, token);
-    this.watchEchoes();
-  }
-
-  /** Call this with each record that a reader was given. If it is the echo of an append, that is answered. */
-  echoed(sequence: number, message: Msg): void {
-    const token = this.unasked.get(message.subject) ?? 0;
-    const pending = this.pending.get(token);
-    if (pending && message.headers?.get(ID) === pending.append.id) this.settle(token, undefined, sequence);
-  }
-
-  /** Call this when a reader of the stream has stopped, so that no append waits for an echo that never comes. */
-  unread({ subjects }: Stream): void {
-    for (const subject of Object.values(subjects)) this.ask(this.unasked.get(subject) ?? 0);
   }
 
   /** Gives up on appends that have been waiting for an answer for too long. */
   check(now: number): void {
     for (const [token, pending] of this.pending) {
-      if (!isOverdue(pending, now)) return;
+      if (Math.abs(now - pending.sentAt) < ANSWER_MS) return;
       this.settle(token, undecided(`NATS has not answered for ${ANSWER_MS} ms`), 0);
     }
   }
@@ -168,42 +130,13 @@ export class Appender {
     }
   }
 
-  private expectsEcho(stream: Stream, { bytes }: Append): boolean {
-    if (!this.echoes || !stream.isFollowed || bytes.length > ECHO_BYTES) return false;
-    return this.clock.elapsed() >= (this.asking.get(stream) ?? -Infinity);
-  }
-
-  /** Asks for those of the present appends that have no echo after {@link ECHO_MS}. Later ones have the next turn. */
-  private watchEchoes(): void {
-    if (this.isWatching) return;
-    this.isWatching = true;
-    const { sent } = this;
-    this.clock.after(ECHO_MS, () => {
-      this.isWatching = false;
-      for (const [token, { isAsked }] of this.pending) {
-        if (token <= sent) this.ask(token);
-        else if (!isAsked) return this.watchEchoes();
-      }
-    });
-  }
-
-  /** Sends an append again, with a question, if it still waits for its echo alone. */
-  private ask(token: number): void {
-    const pending = this.pending.get(token);
-    // After a long pause of this process, the stream may have forgotten the id. The append is about to be given up.
-    if (pending?.isAsked !== false || isOverdue(pending, this.clock.now())) return;
-    pending.isAsked = true;
-    this.asking.set(pending.stream, this.clock.elapsed() + ASKING_MS);
-    this.send(token, pending);
-  }
-
-  private send(token: number, { stream, append, isAsked }: Pending): void {
+  private send(token: number, { stream, append }: Pending): void {
     const head = headers();
     head.set(ID, append.id);
     if (append.expectedOwner !== undefined) {
       head.set('Nats-Expected-Last-Subject-Sequence', String(append.expectedOwner));
     }
-    const reply = isAsked ? `${this.inbox}.${token}` : '';
+    const reply = `${this.inbox}.${token}`;
     try {
       this.nats.publish(stream.subjects[append.subject], append.bytes, { reply, headers: head });
     } catch (error) {
@@ -273,10 +206,6 @@ export class Appender {
     pending.done(error, sequence);
     if (this.pending.size === 0) for (const resolve of this.whenIdle.splice(0)) resolve();
   }
-}
-
-function isOverdue({ sentAt }: Pending, now: number): boolean {
-  return Math.abs(now - sentAt) >= ANSWER_MS;
 }
 
 function undecided(why: string): HubError {

@@ -82,7 +82,6 @@ export class JetStreamLog implements Log {
   readonly generation: string;
   readonly durability: Durability;
   readonly copies: number;
-  readonly sendsAtOnce = true;
   readonly truncateEveryMs: number | undefined;
   readonly bound = 'nats.maxBytesPerShard';
   private readonly options: JetStreamLogOptions;
@@ -163,8 +162,6 @@ export class JetStreamLog implements Log {
       ...writing,
       clock: options.clock,
       inboxes: inboxOf(options.prefix),
-      // Only an answer promises a flush. With replicas, a follower may serve the reader, and hears later than the leader.
-      echoes: options.sync !== 'always' && options.replicas === 1,
     });
   }
 
@@ -248,12 +245,8 @@ export class JetStreamLog implements Log {
         stream.note(sequence, subject, length);
         stream.lossesBefore = this.losses;
       },
-      came: (sequence, message) => this.appender.echoed(sequence, message),
       moved: () => stream.release(),
-      stopped: (ended) => {
-        stream.readers.delete(ended);
-        this.appender.unread(stream);
-      },
+      stopped: (ended) => stream.readers.delete(ended),
     });
     stream.readers.add(reading);
     return reading;

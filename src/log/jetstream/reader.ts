@@ -51,8 +51,6 @@ export interface StreamReaderOptions {
   readonly given: { last: Given | undefined };
   /** Called before a record is given. */
   readonly coming: (sequence: number, subject: Subject, length: number) => void;
-  /** Called after a record was given. */
-  readonly came: (sequence: number, message: Msg) => void;
   /** Called after records were given, and when reading has ended. */
   readonly moved: () => void;
   readonly stopped: (reader: StreamReader) => void;
@@ -256,7 +254,6 @@ export class StreamReader implements Reading {
       const bytes = Buffer.from(message.data);
       this.options.coming(sequence, subject, bytes.length);
       reader.record(sequence, subject, bytes);
-      this.options.came(sequence, message);
     }
     if (this.stoppedAlready) return;
     this.settle();

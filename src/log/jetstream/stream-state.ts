@@ -39,19 +39,14 @@ export class Stream {
     this.stored = state.bytes;
   }
 
-  /** Whether a reader here has caught up, and so waits for new records. */
-  get isFollowed(): boolean {
-    for (const reader of this.readers) if (reader.caughtUp) return true;
-    return false;
-  }
-
   /**
    * The approximate size in the store of NATS. A reader that has caught up has seen every record, so it can be
    * computed.
    */
   get taken(): number {
     const { first, next, bytes } = this.catalog;
-    return this.isFollowed ? bytes + (next - first) * OVERHEAD_BYTES : this.stored;
+    for (const reader of this.readers) if (reader.caughtUp) return bytes + (next - first) * OVERHEAD_BYTES;
+    return this.stored;
   }
 
   /** Notes that the stream has that record. */

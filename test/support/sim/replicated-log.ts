@@ -209,7 +209,6 @@ interface Pending {
 /** One process's view of a {@link ReplicatedLog}. Behaves like `JetStreamLog`. */
 export class ReplicatedLogEnd implements Log {
   readonly durability = 'replicated';
-  readonly sendsAtOnce = true;
   /** Shorter than for NATS, so that the logs are cut often in a short story. */
   readonly truncateEveryMs = 1000;
   readonly generation = '0123456789abcdef0123456789abcdef';

@@ -142,7 +142,6 @@ export class TappedLog implements Log {
   readonly generation: string;
   readonly durability: Log['durability'];
   readonly shards: number;
-  readonly sendsAtOnce: boolean;
   readonly truncateEveryMs: number | undefined;
   private readonly log: Log;
   private readonly life: Life;
@@ -154,7 +153,6 @@ export class TappedLog implements Log {
     this.tap = tap;
     this.durability = log.durability;
     this.shards = log.shards;
-    this.sendsAtOnce = log.sendsAtOnce === true;
     this.truncateEveryMs = log.truncateEveryMs;
     this.generation = log.generation;
   }

@@ -142,32 +142,6 @@ describe('a published task', () => {
     expect(door.appended).toEqual([expect.stringMatching(/: a$/), expect.stringMatching(/: b c$/)]);
   });
 
-  test.each<[string, boolean, number, string[]]>([
-    ['that is small waits for the others of its turn', true, 5000, ['a c', 'b']],
-    ['that is large does not, if the log can begin to store it', true, 9000, ['a', 'b']],
-    ['that is large does, if the log waits for them, too', false, 9000, ['a c', 'b']],
-  ])('%s', (_, sendsAtOnce, bytes, records) => {
-    const door = new Door();
-    door.log.sendsAtOnce = sendsAtOnce;
-    const payload = new Uint8Array(bytes);
-    door.receive({ id: 'a', to: HERE, payload }, { id: 'b', to: THERE, payload });
-    door.publish({ id: 'c', to: HERE });
-    expect(door.appended.map((record) => record.slice(3))).toEqual(records);
-  });
-
-  test('that is large waits, too, if much has come in its turn; not in the next one', () => {
-    const door = new Door();
-    door.log.sendsAtOnce = true;
-    const payload = new Uint8Array(9000);
-    for (let batch = 0; batch < 10; batch++) door.receive({ to: HERE, payload });
-    door.receive({ to: THERE, payload });
-    expect(door.log.waiting).toBe(1);
-    door.clock.advance(0);
-    while (door.log.waiting > 0) door.log.store();
-    door.receive({ to: THERE, payload });
-    expect(door.log.waiting).toBe(1);
-  });
-
   test('without an id gets one, which is told and stands in the log', () => {
     const door = new Door();
     const { ids } = door.publish({}, { id: 'mine' }, {});

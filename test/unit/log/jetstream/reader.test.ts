@@ -82,7 +82,6 @@ class Stream {
       first: () => this.known,
       given: this.before,
       coming() {},
-      came() {},
       moved() {},
       stopped() {},
     });
