@@ -19,12 +19,6 @@ export interface Clock {
   after(ms: number, run: () => void): Timer;
   /** Calls `run` once, after input that is already waiting has been read. */
   soon(run: () => void): void;
-  /**
-   * Calls `run` once, after all that {@link soon} calls in a turn of the event loop: in this turn if the caller is
-   * among them, otherwise in the coming one. For steps that pass on finished work, which should not wait for new input.
-   * No input is read until a chain of them has ended.
-   */
-  next(run: () => void): void;
 }
 
 /** Resolves after at least `ms` milliseconds. */

@@ -79,34 +79,10 @@ function createSystemClock(): Clock {
     after(ms, run) {
       return startTimer(ms, run);
     },
-    ...createTurns(),
+    soon(run) {
+      setImmediate(run);
+    },
   };
-}
-
-/** One callback of the event loop runs all that is due soon, so that what follows next can follow all of it. */
-function createTurns(): Pick<Clock, 'soon' | 'next'> {
-  let coming: (() => void)[] = [];
-  let current: (() => void)[] | undefined;
-  const turn = (): void => {
-    const runs = (current = coming);
-    coming = [];
-    let called = 0;
-    try {
-      while (called < runs.length) runs[called++]!();
-    } finally {
-      current = undefined;
-      // After an error, the process ends before the others are called. If it is made to survive, they are not lost.
-      if (called < runs.length) for (const run of runs.slice(called)) soon(run);
-    }
-  };
-  const soon = (run: () => void): void => {
-    if (coming.push(run) === 1) setImmediate(turn);
-  };
-  const next = (run: () => void): void => {
-    if (current) current.push(run);
-    else soon(() => next(run));
-  };
-  return { soon, next };
 }
 
 function startTimer(ms: number, run: () => void): Timer {

@@ -161,7 +161,6 @@ function hastened(times: number): Clock {
     elapsed: () => systemClock.elapsed() * times,
     after: (ms, run) => systemClock.after(ms / times, run),
     soon: (run) => systemClock.soon(run),
-    next: (run) => systemClock.next(run),
   };
 }
 

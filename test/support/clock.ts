@@ -67,10 +67,6 @@ export class VirtualClock implements Clock {
     this.#soon.push(run);
   }
 
-  next(run: () => void): void {
-    this.soon(run);
-  }
-
   /** Number of deferred calls and timers that have not run yet. */
   get pending(): number {
     return this.#soon.length - this.#soonFrom + this.#timers.length;

@@ -33,10 +33,6 @@ class Watched implements Clock {
     this.clock.soon(run);
   }
 
-  next(run: () => void): void {
-    this.soon(run);
-  }
-
   after(ms: number, run: () => void): Timer {
     const timer = this.clock.after(ms, () => {
       this.timers.delete(watched);

@@ -134,7 +134,7 @@ export class FrameSender {
   private schedule(): void {
     if (this.scheduled || !this.transport) return;
     this.scheduled = true;
-    this.clock.next(() => {
+    this.clock.soon(() => {
       this.scheduled = false;
       this.flush();
     });

@@ -13,24 +13,13 @@ import {
   statfs,
   unlink,
   writev,
-  writevSync,
 } from 'node:fs';
 import { mkdir, open as openFile, readdir as listFolder, realpath } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { HubError } from '../../std/errors.ts';
-import { systemClock } from '../../std/system.ts';
-import { DirectWrites } from '../direct-writes.ts';
 import { type FolderLock, lockFolder } from './lock.ts';
 import { decodeHeader, HEADER_BYTES, segmentNumber } from './segment.ts';
 import type { Done, Storage, StorageError, StoredFile, WritableFile } from './storage.ts';
-
-type Written = [error: StorageError | null, bytes: number];
-type Writev = (
-  fd: number,
-  chunks: readonly Uint8Array[],
-  position: number,
-  done: (...written: Written) => void,
-) => void;
 
 const NOTHING = new Uint8Array(0);
 /** On other platforms, the flag is missing, or does not reach the device like fdatasync does. */
@@ -96,7 +85,6 @@ export class DiskStorage implements Storage {
   readonly folder: string;
   readonly #lock: FolderLock;
   readonly #spares: string[];
-  readonly #direct: DirectWrites;
   #scarce = false;
 
   /**
@@ -104,20 +92,19 @@ export class DiskStorage implements Storage {
    *
    * @throws HubError `conflict` if another process uses it, `invalid` if it can't be used.
    */
-  static async open(folder: string, direct = new DirectWrites(systemClock)): Promise<DiskStorage> {
+  static async open(folder: string): Promise<DiskStorage> {
     try {
       await makeFolder(resolve(folder));
       const path = await realpath(folder);
       const lock = await lockFolder(path);
-      return new DiskStorage(path, lock, await listFolder(path), direct);
+      return new DiskStorage(path, lock, await listFolder(path));
     } catch (cause) {
       throw cause instanceof HubError ? cause : unusable(folder, cause);
     }
   }
 
-  private constructor(folder: string, lock: FolderLock, names: readonly string[], direct: DirectWrites) {
+  private constructor(folder: string, lock: FolderLock, names: readonly string[]) {
     this.folder = folder;
-    this.#direct = direct;
     this.#lock = lock;
     this.#spares = names.filter((name) => name.endsWith(SPARE));
   }
@@ -244,25 +231,9 @@ export class DiskStorage implements Storage {
     const through = durable ? WRITE_THROUGH : 0;
     open(this.#path(name), constants.O_RDWR | flags | through, (error, fd) => {
       if (error !== null) done(error, undefined);
-      else if (through !== 0) done(undefined, new DiskFile(fd, false, this.#writeThrough));
-      else done(undefined, new DiskFile(fd, durable, writev));
+      else done(undefined, new DiskFile(fd, durable && through === 0));
     });
   }
-
-  /** Like `writev`, but on this thread if that is better. */
-  readonly #writeThrough: Writev = (fd, chunks, position, done) => {
-    const isDirect = this.#direct.suits(chunks.reduce((bytes, { length }) => bytes + length, 0));
-    const ended = this.#direct.time(isDirect);
-    if (isDirect) {
-      const [error, written] = writeNow(fd, chunks, position);
-      ended();
-      return systemClock.next(() => done(error, written));
-    }
-    writev(fd, chunks, position, (error, written) => {
-      ended();
-      done(error, written);
-    });
-  };
 
   /** Makes the file names in the folder durable. */
   #syncFolder(done: Done): void {
@@ -278,20 +249,18 @@ class DiskFile implements WritableFile {
   readonly #fd: number;
   /** Whether to flush after each write. */
   readonly #flush: boolean;
-  readonly #writev: Writev;
   #running = 0;
   #onQuiet: (() => void) | undefined;
 
-  constructor(fd: number, flush: boolean, write: Writev) {
+  constructor(fd: number, flush: boolean) {
     this.#fd = fd;
     this.#flush = flush;
-    this.#writev = write;
   }
 
   write(chunks: readonly Uint8Array[], position: number, done: Done): void {
     const finish = this.#begin(done);
     const from = (chunks: readonly Uint8Array[], position: number): void => {
-      this.#writev(this.#fd, chunks, position, (error, written) => {
+      writev(this.#fd, chunks, position, (error, written) => {
         if (error !== null) return finish(error);
         const rest = without(chunks, written);
         if (rest.length > 0) from(rest, position + written);
@@ -329,14 +298,6 @@ class DiskFile implements WritableFile {
       done(error ?? undefined);
       onQuiet?.();
     };
-  }
-}
-
-function writeNow(fd: number, chunks: readonly Uint8Array[], position: number): Written {
-  try {
-    return [null, writevSync(fd, chunks, position)];
-  } catch (error) {
-    return [error as StorageError, 0];
   }
 }
 

@@ -320,7 +320,7 @@ export class FileLog implements Log {
   #wake(): void {
     if (this.#state !== 'idle') return;
     this.#state = 'woken';
-    this.#clock.next(() => this.#flush());
+    this.#clock.soon(() => this.#flush());
   }
 
   #flush(): void {

@@ -11,7 +11,6 @@ const clock = {
   elapsed: () => NOW,
   after: () => ({ cancel: () => undefined }),
   soon: () => undefined,
-  next: () => undefined,
 };
 
 const DRAINING: BrokerClusterStatus = {

@@ -13,7 +13,6 @@ export class Life implements Clock {
     elapsed: () => this.clock.elapsed(),
     after: (ms, run) => this.after(ms, run),
     soon: (run) => this.soon(run),
-    next: (run) => this.soon(run),
   };
   private readonly clock: Clock;
   /** What became due while the process slept. */
@@ -49,10 +48,6 @@ export class Life implements Clock {
 
   soon(run: () => void): void {
     this.clock.soon(() => this.live(run));
-  }
-
-  next(run: () => void): void {
-    this.soon(run);
   }
 
   /** The process dies. */

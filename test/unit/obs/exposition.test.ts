@@ -15,7 +15,6 @@ const clock: Clock = {
   elapsed: () => now,
   after: () => ({ cancel: () => undefined }),
   soon: () => undefined,
-  next: () => undefined,
 };
 
 const probe: ProcessProbe = {

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import { execFileSync } from 'node:child_process';
 import { systemClock, systemRandom } from '../../../src/std/system.ts';
 
 const WEEKS_MS = 5 * 7 * 24 * 60 * 60 * 1000;
@@ -54,39 +53,6 @@ describe("the machine's clock", () => {
     await called;
     await new Promise<void>((resolve) => systemClock.soon(resolve));
     expect(calls).toBe(1);
-  });
-
-  test('calls what is next after all that is due soon, and before the event loop goes on', async () => {
-    const calls: string[] = [];
-    await new Promise<void>((resolve) => {
-      systemClock.soon(() => {
-        setImmediate(() => calls.push('event loop'));
-        systemClock.soon(resolve);
-        systemClock.soon(() => calls.push('soon again'));
-        systemClock.next(() => systemClock.next(() => calls.push('next')));
-      });
-      systemClock.soon(() => calls.push('soon'));
-    });
-    expect(calls).toEqual(['soon', 'next', 'event loop', 'soon again']);
-  });
-
-  test('calls what is next after all that is due soon, also if it was asked first', async () => {
-    const calls: string[] = [];
-    await new Promise<void>((resolve) => {
-      systemClock.next(() => calls.push('next'));
-      systemClock.next(resolve);
-      systemClock.soon(() => calls.push('soon'));
-    });
-    expect(calls).toEqual(['soon', 'next']);
-  });
-
-  test('calls nothing more after an error, unless the process survives it', () => {
-    const program = `
-      const { systemClock } = await import(${JSON.stringify(import.meta.resolve('../../../src/std/system.ts'))});
-      process.on('uncaughtException', ({ message }) => console.log(message));
-      systemClock.soon(() => { throw new Error('thrown'); });
-      systemClock.soon(() => console.log('called'));`;
-    expect(execFileSync(process.execPath, ['-e', program], { encoding: 'utf8' })).toBe('thrown\ncalled\n');
   });
 });
 

@@ -2,10 +2,8 @@ import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { DirectWrites } from '../../../../src/log/direct-writes.ts';
 import { DiskStorage, hasLog } from '../../../../src/log/file/disk.ts';
 import type { StorageError, StoredFile, WritableFile } from '../../../../src/log/file/storage.ts';
-import { systemClock } from '../../../../src/std/system.ts';
 
 /** Turns an operation that answers with an error or a value into a promise. */
 function value<T>(begin: (done: (error: StorageError | undefined, value: T) => void) => void): Promise<T> {
@@ -20,23 +18,13 @@ function value<T>(begin: (done: (error: StorageError | undefined, value: T) => v
 const act = (begin: (done: (error: StorageError | undefined) => void) => void): Promise<unknown> =>
   value<unknown>((done) => begin((error) => done(error, undefined)));
 
-/** Has all writes go one way, however long they take. */
-class OneWay extends DirectWrites {
-  isDirect = false;
-
-  override suits(): boolean {
-    return this.isDirect;
-  }
-}
-
-describe.each([true, false])('DiskStorage (direct writes: %s)', (isDirect) => {
+describe('DiskStorage', () => {
   let parent = '';
   let disk: DiskStorage;
 
   beforeEach(async () => {
     parent = await mkdtemp(join(tmpdir(), 'agenthub-disk-'));
-    const way = Object.assign(new OneWay(systemClock), { isDirect });
-    disk = await DiskStorage.open(join(parent, 'made', 'when', 'needed'), way);
+    disk = await DiskStorage.open(join(parent, 'made', 'when', 'needed'));
   });
 
   afterEach(async () => {
