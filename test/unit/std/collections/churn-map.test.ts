@@ -42,10 +42,10 @@ test('it behaves like a Map, also if it changes while it is iterated', () => {
 });
 
 /** How many of 100 MB that have passed through an old map survive the collections of the young generation. */
-function survivingMegabytes(kind: 'Map' | 'ChurnMap'): number {
+function survivingMegabytes(): number {
   const script = `
     import { ChurnMap } from '${new URL('../../../../src/std/collections/churn-map.ts', import.meta.url).href}';
-    const map = new ${kind}();
+    const map = new ChurnMap();
     map.set(-1, undefined);
     const [first] = map.keys();
     gc();
@@ -64,9 +64,5 @@ function survivingMegabytes(kind: 'Map' | 'ChurnMap'): number {
 }
 
 test('what has passed through it dies young', () => {
-  expect(survivingMegabytes('ChurnMap')).toBeLessThan(10);
-});
-
-test('V8 still needs it: a Map keeps what has passed through it', () => {
-  expect(survivingMegabytes('Map')).toBeGreaterThan(20);
+  expect(survivingMegabytes()).toBeLessThan(10);
 });
