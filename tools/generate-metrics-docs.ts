@@ -2,7 +2,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { OPERATOR_METRICS } from '../operator/obs/metric-definitions.ts';
 import { METRICS } from '../src/obs/metric-definitions.ts';
-import type { MetricSpec } from '../src/obs/metric-definitions.ts';
+import type { MetricSpec } from '../src/obs/definitions/spec.ts';
 
 const INTRODUCTION = `# Metrics
 

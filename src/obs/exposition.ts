@@ -1,3 +1,4 @@
+import type { STATE_METRICS } from './definitions/state.ts';
 import { Registry } from 'prom-client';
 import type { Metric } from 'prom-client';
 import type { Counter, Histogram } from './instruments.ts';
@@ -7,53 +8,7 @@ import { METRICS, TASK_STATUS } from './metric-definitions.ts';
 import type { MetricName } from './metric-definitions.ts';
 
 /** Values that the broker reads when Prometheus asks, instead of counting along. */
-export type GaugeName =
-  | 'activeAgents'
-  | 'activeTasks'
-  | 'queuedTasks'
-  | 'queuedBytes'
-  | 'oldestTask'
-  | 'unservedTasks'
-  | 'unservedMailboxes'
-  | 'oldestUnserved'
-  | 'oldestHeld'
-  | 'deadLetters'
-  | 'mailboxes'
-  | 'workers'
-  | 'listeners'
-  | 'credit'
-  | 'sessions'
-  | 'connectedSessions'
-  | 'connections'
-  | 'shardsOwned'
-  | 'shardsComing'
-  | 'shardsUnowned'
-  | 'shardsTotal'
-  | 'shardQueued'
-  | 'shardArrivals'
-  | 'members'
-  | 'links'
-  | 'logBytes'
-  | 'logRoom'
-  | 'logFill'
-  | 'logLag'
-  | 'memoryNeeded'
-  | 'memoryLimit'
-  | 'natsConnected'
-  | 'natsDisconnects'
-  | 'natsRoundTrip'
-  | 'natsSent'
-  | 'natsReceived'
-  | 'natsSentMessages'
-  | 'natsReceivedMessages'
-  | 'streamsUnavailable'
-  | 'replicasBehind'
-  | 'replicaLag'
-  | 'draining'
-  | 'certificateRemaining'
-  | 'namespaceAgents'
-  | 'namespaceQueued'
-  | 'namespaceBytes';
+export type GaugeName = keyof typeof STATE_METRICS;
 
 /** One value, or one per value of the metric's label. */
 export type Readings = number | Iterable<readonly [label: string, value: number]>;

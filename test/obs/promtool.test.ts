@@ -8,7 +8,7 @@ import { OPERATOR_METRICS } from '../../operator/obs/metric-definitions.ts';
 import { OperatorMetrics } from '../../operator/obs/metrics.ts';
 import { connect } from '../../src/client/index.ts';
 import { METRICS } from '../../src/obs/metric-definitions.ts';
-import type { MetricSpec } from '../../src/obs/metric-definitions.ts';
+import type { MetricSpec } from '../../src/obs/definitions/spec.ts';
 import { VirtualClock } from '../support/clock.ts';
 import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats-server.ts';

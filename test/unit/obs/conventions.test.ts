@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { OPERATOR_METRICS } from '../../../operator/obs/metric-definitions.ts';
 import { METRICS } from '../../../src/obs/metric-definitions.ts';
-import type { MetricSpec } from '../../../src/obs/metric-definitions.ts';
+import type { MetricSpec } from '../../../src/obs/definitions/spec.ts';
 
 const ALL: readonly MetricSpec[] = [...Object.values(METRICS), ...Object.values(OPERATOR_METRICS)];
 
