@@ -8,7 +8,7 @@ import type { Principal } from './policy/principal.ts';
 import { principal } from './policy/principal.ts';
 import { claimAt, unmetClaim } from './claims.ts';
 import { remoteKeys } from './jwks.ts';
-import type { LiveFileParts } from '../config/watched-file.ts';
+import type { WatchContext } from '../config/watched-file.ts';
 import { WatchedFile } from '../config/watched-file.ts';
 
 /** An issuer of tokens, and the claims that it uses. */
@@ -52,7 +52,7 @@ export class JwtIssuer {
   private readonly remote: JWTVerifyGetKey | undefined;
 
   /** @throws HubError `invalid` if the file with the keys can't be read or is not accepted. */
-  constructor(options: IssuerOptions, parts: LiveFileParts) {
+  constructor(options: IssuerOptions, parts: WatchContext) {
     const { clock, logger } = parts;
     const { jwks, section } = options;
     this.issuer = options.issuer;

@@ -1,6 +1,5 @@
 import { readFile } from 'node:fs/promises';
 import { readText } from './read-text.ts';
-import type { Metrics } from '../obs/metrics.ts';
 import type { Clock, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
@@ -11,22 +10,21 @@ const LOOK_MS = 1000;
 /** How soon to check it again after a change, in milliseconds: it may just be being written. */
 const AGAIN_MS = 50;
 
-/** What all {@link WatchedFile}s of a process share. */
-export interface LiveFileParts {
+/** The dependencies of a {@link WatchedFile} that don't depend on the file's format. */
+export interface WatchContext {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly metrics: Metrics;
+  /** Called after each change. Without an error, the new value is in use; otherwise the previous one stays. */
+  readonly onReload?: (error: HubError | undefined) => void;
 }
 
 /** The dependencies of a {@link WatchedFile}. */
-export interface LiveFileOptions<T> extends LiveFileParts {
+export interface LiveFileOptions<T> extends WatchContext {
   readonly path: string;
   /** The name of the file in messages, such as `auth.tokensFile: the file a`. */
   readonly what: string;
   /** Parses the text. Throws HubError if it is not accepted. */
   readonly read: (text: string) => T;
-  /** Called after each change. Without an error, the new value is in use; otherwise the previous one stays. */
-  readonly changed?: (error: Error | undefined) => void;
 }
 
 /**
@@ -75,7 +73,7 @@ export class WatchedFile<T> {
   }
 
   private async look(): Promise<void> {
-    const { path, what, read, logger, metrics, changed } = this.options;
+    const { path, what, read, logger, onReload } = this.options;
     let text: string;
     try {
       text = textIn(await readFile(path));
@@ -100,16 +98,14 @@ export class WatchedFile<T> {
         throw new HubError('invalid', 'it is empty; if that is meant, write a comment into it: # nothing');
       this.value = read(text);
       logger.info({ path }, `${what} has changed, and is in force`);
-      metrics.fileReloads.of('reloaded').add();
-      changed?.(undefined);
+      onReload?.(undefined);
     } catch (error) {
       const { message } = toHubError(error);
       logger.error(
         { path, error: message },
         `${what} has changed, and can't be taken; what it said before stays`,
       );
-      metrics.fileReloads.of('refused').add();
-      changed?.(toHubError(error));
+      onReload?.(toHubError(error));
     }
   }
 }

@@ -4,12 +4,12 @@ import { guardListen, Authenticator } from '../auth/authenticator.ts';
 import { AccessControl } from '../auth/access-control.ts';
 import type { IssuerOptions } from '../auth/jwt.ts';
 import { JwtIssuer } from '../auth/jwt.ts';
-import type { LiveFileParts } from '../config/watched-file.ts';
 import { WatchedFile } from '../config/watched-file.ts';
+import type { ReloadParts } from './file-reloads.ts';
+import { countingReloads } from './file-reloads.ts';
 import { readNamespaces, readPolicy } from '../auth/policy-file.ts';
 import type { Tokens } from '../auth/tokens.ts';
 import { listedTokens, readTokens, showNamespaces } from '../auth/tokens.ts';
-import { toHubError } from '../std/errors.ts';
 import { Namespaces } from '../auth/policy/namespaces.ts';
 import type { Role } from '../auth/policy/principal.ts';
 
@@ -36,7 +36,7 @@ export interface AuthSetup {
  * @throws HubError `invalid` if a file is not valid, or if strangers could connect without the configuration allowing
  *   it.
  */
-export function createAuth(config: Config, parts: LiveFileParts): AuthSetup {
+export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
   const { clock, logger, metrics } = parts;
   let rejudge = (): void => {};
   const { auth, jwt, serviceAccounts, insecure } = config;
@@ -56,12 +56,11 @@ export function createAuth(config: Config, parts: LiveFileParts): AuthSetup {
     const file = new WatchedFile({
       path,
       what,
-      ...parts,
       read,
-      changed: (error) => {
-        audit.act(actor, 'reload', key, error && toHubError(error));
+      ...countingReloads(parts, (error) => {
+        audit.act(actor, 'reload', key, error);
         if (!error) changed();
-      },
+      }),
     });
     closing.push(() => file.close());
     return file;
@@ -76,7 +75,7 @@ export function createAuth(config: Config, parts: LiveFileParts): AuthSetup {
     return () => [listed, file.value];
   };
   const issuerOf = (options: IssuerOptions): JwtIssuer => {
-    const issuer = new JwtIssuer(options, parts);
+    const issuer = new JwtIssuer(options, countingReloads(parts));
     closing.push(() => issuer.close());
     return issuer;
   };

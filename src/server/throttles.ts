@@ -4,8 +4,9 @@ import { advice } from '../config/kinds.ts';
 import { contentLines } from '../config/lines.ts';
 import { Throttles } from '../core/throttles.ts';
 import { HubError } from '../std/errors.ts';
-import type { LiveFileParts } from '../config/watched-file.ts';
 import { WatchedFile } from '../config/watched-file.ts';
+import type { ReloadParts } from './file-reloads.ts';
+import { countingReloads } from './file-reloads.ts';
 
 /** The sources of throttles. */
 export interface ThrottleSources {
@@ -30,7 +31,7 @@ export interface LiveThrottles {
  */
 export function openThrottles(
   { throttles, throttlesFile: path }: ThrottleSources,
-  parts: LiveFileParts,
+  parts: ReloadParts,
 ): LiveThrottles {
   if (path === undefined) {
     const all = new Throttles(throttles);
@@ -41,11 +42,10 @@ export function openThrottles(
   const file = new WatchedFile({
     path,
     what,
-    ...parts,
     read: (text) => new Throttles([...throttles, ...readThrottles(text, what)]),
-    changed: (error) => {
+    ...countingReloads(parts, (error) => {
       if (!error) changed();
-    },
+    }),
   });
   return {
     current: () => file.value,

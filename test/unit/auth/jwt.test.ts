@@ -4,7 +4,6 @@ import type { AddressInfo } from 'node:net';
 import { afterEach, beforeEach, expect, jest, test } from '@jest/globals';
 import type { IssuerOptions } from '../../../src/auth/jwt.ts';
 import { JwtIssuer } from '../../../src/auth/jwt.ts';
-import { Metrics } from '../../../src/obs/metrics.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
@@ -43,7 +42,7 @@ function issuerWith(settings: Partial<IssuerOptions>): JwtIssuer {
     ...settings,
   } as const;
   const logger: Logger = { ...silent, warn: (fields, message) => warnings.push({ ...fields, message }) };
-  return new JwtIssuer(options, { clock, logger, metrics: new Metrics({ clock, taskTypes: 1 }) });
+  return new JwtIssuer(options, { clock, logger });
 }
 
 afterEach(() => {

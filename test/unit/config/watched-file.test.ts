@@ -3,12 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { WatchedFile } from '../../../src/config/watched-file.ts';
-import { Metrics } from '../../../src/obs/metrics.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock } from '../../../src/std/system.ts';
 import { until } from '../../support/inbox.ts';
 
-const metrics = new Metrics({ clock: systemClock, taskTypes: 1 });
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-live-'));
 
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
@@ -27,7 +25,6 @@ test('a file that was taken away stays in force, and is missed once, until it is
     what: 'auth.tokensFile',
     clock: { ...systemClock, after },
     logger: { ...silent, warn: (_fields, message) => warnings.push(message) },
-    metrics,
     read: (text) => text,
   });
   try {
@@ -66,9 +63,8 @@ test('a file that is just being written is not in force before it is complete', 
     what: 'auth.policyFile',
     clock: { ...systemClock, after },
     logger: silent,
-    metrics,
     read: (text) => text,
-    changed: (): unknown => values.push(file.value),
+    onReload: (): unknown => values.push(file.value),
   });
   for (const written of ['', 'one', 'one three', 'one three']) {
     writeFileSync(path, written);
@@ -81,15 +77,14 @@ test('a file that is just being written is not in force before it is complete', 
 test('a file that has become empty changes nothing, unless a comment says that it is meant', async () => {
   const path = join(dir, 'throttles');
   const errors: unknown[] = [];
-  const refused = metrics.fileReloads.of('refused');
-  const before = refused.value;
+  const reloads: unknown[] = [];
   writeFileSync(path, 'type:ask=2');
   const file = new WatchedFile({
     path,
     what: 'delivery.throttlesFile',
     clock: { ...systemClock, after: (_ms, run) => systemClock.after(1, run) },
     logger: { ...silent, error: (fields) => errors.push(fields) },
-    metrics,
+    onReload: (error) => reloads.push(error?.code),
     read: (text) => text,
   });
   try {
@@ -99,7 +94,7 @@ test('a file that has become empty changes nothing, unless a comment says that i
       expect(errors.splice(0)).toEqual([{ path, error: expect.stringContaining('it is empty') }]);
       expect(file.value).toBe('type:ask=2');
     }
-    expect(refused.value - before).toBe(2);
+    expect(reloads).toEqual(['invalid', 'invalid']);
     writeFileSync(path, '# no limits any more');
     await until(() => file.value === '# no limits any more');
   } finally {
@@ -115,7 +110,6 @@ test('a file may be UTF-16, at the start and when it changes', async () => {
     what: 'auth.namespacesFile',
     clock: { ...systemClock, after: (_ms, run) => systemClock.after(1, run) },
     logger: silent,
-    metrics,
     read: (text) => text,
   });
   try {
