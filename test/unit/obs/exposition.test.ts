@@ -119,6 +119,23 @@ describe('the exposition', () => {
     expect(text.filter((line) => /^agenthub_(tasks|results|log|end_to_end)/.test(line))).toEqual([]);
   });
 
+  test('omits a gauge that has no value, instead of reporting 0', async () => {
+    const exposition = new Exposition();
+    exposition.watch({ certificateRemaining: () => [] });
+    expect(lines(await exposition.text())).toEqual([]);
+  });
+
+  test('replaces all series at each scrape, even if scrapes overlap', async () => {
+    const exposition = new Exposition();
+    let shard = '1';
+    exposition.watch({ shardArrivals: () => Promise.resolve([[shard, 5]]) });
+    await exposition.text();
+    shard = '2';
+    const scrapes = await Promise.all([exposition.text(), exposition.text()]);
+    const expected = ['agenthub_shard_arrivals_total{shard="2"} 5'];
+    expect(scrapes.map(lines)).toEqual([expected, expected]);
+  });
+
   test('escapes hostile task types', async () => {
     const metrics = new Metrics({ clock, taskTypes: 2 });
     metrics.taskTypes.of('a"} 1\nevil 2').accepted.add();
