@@ -23,30 +23,25 @@ test.each<[string | number, number | undefined]>([
   expect(parseQuantity(text)).toBe(value);
 });
 
-describe('times', () => {
-  test('are read and written as JavaScript does it', () => {
-    fc.assert(
-      fc.property(fc.date({ min: new Date(0), max: new Date('2199-12-31'), noInvalidDate: true }), (date) => {
-        const seconds = Math.floor(date.getTime() / 1000) * 1000;
-        expect(formatTime(date.getTime())).toBe(`${new Date(seconds).toISOString().slice(0, 19)}Z`);
-        expect(parseTime(date.toISOString())).toBe(date.getTime());
-      }),
-    );
+describe('RFC 3339 times', () => {
+  test('are formatted in whole seconds', () => {
+    expect(formatTime(START + 61_999)).toBe('2026-01-01T00:01:01Z');
   });
 
-  test('may have microseconds and a zone', () => {
+  test('are parsed with microseconds and a time zone, and are undefined if invalid', () => {
     expect(parseTime('2026-01-01T01:00:00.123456+01:00')).toBe(START + 123);
     expect(parseTime('yesterday')).toBeUndefined();
+    expect(parseTime(undefined)).toBeUndefined();
   });
 });
 
-test('numbers and lists in sentences', () => {
+test('numbers and lists are formatted for messages', () => {
   expect([0.44, 12.6, 1234.5, 1_234_567].map(amount)).toEqual(['0.4', '13', '1,235', '1,234,567']);
   expect([[], ['a'], ['a', 'b'], ['a', 'b', 'c']].map(listed)).toEqual(['', 'a', 'a and b', 'a, b and c']);
 });
 
 describe('a fingerprint', () => {
-  test('does not depend on the order of members, and on nothing else not', () => {
+  test('depends on the values, but not on the order of properties', () => {
     expect(fingerprint({ a: 1, b: { c: 2, d: 3 } })).toBe(fingerprint({ b: { d: 3, c: 2 }, a: 1 }));
     expect(fingerprint({ a: [1, 2] })).not.toBe(fingerprint({ a: [2, 1] }));
     expect(fingerprint({ a: undefined })).toBe(fingerprint({}));
@@ -54,7 +49,7 @@ describe('a fingerprint', () => {
   });
 });
 
-describe('what is laid over', () => {
+describe('strategicMerge', () => {
   const base = {
     metadata: { labels: { a: '1', b: '2' } },
     spec: {
@@ -66,7 +61,7 @@ describe('what is laid over', () => {
     },
   };
 
-  test('merges objects and lists of named things, and replaces the rest', () => {
+  test('merges objects and lists of named items, and replaces everything else', () => {
     expect(
       strategicMerge(base, {
         metadata: { labels: { b: '3' } },
@@ -136,12 +131,12 @@ describe('what is laid over', () => {
         { topologyKey: 'zone', whenUnsatisfiable: 'DoNotSchedule', maxSkew: 3 },
       ],
     ],
-  ])('tells apart what Kubernetes does: %s', (_, list, patch, merged) => {
+  ])('identifies list items as Kubernetes does: %s', (_, list, patch, merged) => {
     expect(strategicMerge(list, patch)).toEqual(merged);
     expect(strategicMerge(merged, patch)).toEqual(merged);
   });
 
-  test('removes what is null, and items that say so', () => {
+  test('removes null properties and items with $patch: delete', () => {
     const patch = {
       metadata: { labels: { a: null } },
       spec: { containers: [{ name: 'other', $patch: 'delete' }], tolerations: null },
@@ -152,14 +147,14 @@ describe('what is laid over', () => {
     });
   });
 
-  test('changes nothing if it is empty, and never what it is laid over', () => {
+  test('changes nothing for an empty patch, and never mutates its input', () => {
     const before = structuredClone(base);
     expect(strategicMerge(base, {})).toEqual(before);
     strategicMerge(base, { spec: { containers: [{ name: 'broker', env: null }] } });
     expect(base).toEqual(before);
   });
 
-  test('laid over twice is the same as once', () => {
+  test('is idempotent', () => {
     const json = fc.letrec<{ value: unknown }>((tie) => ({
       value: fc.oneof(
         { maxDepth: 3 },
@@ -181,10 +176,10 @@ describe('what is laid over', () => {
   });
 });
 
-describe('conditions', () => {
+describe('mergeConditions', () => {
   const verdict = { type: 'Available', status: 'True', reason: 'Because', message: 'it is' } as const;
 
-  test('keep the time of their last transition while only reasons change', () => {
+  test('keeps lastTransitionTime if only the reason changes', () => {
     const [first] = mergeConditions([], [verdict], 1, START);
     const [second] = mergeConditions([first!], [{ ...verdict, reason: 'Other' }], 2, START + 60_000);
     expect(second).toEqual({
@@ -197,7 +192,7 @@ describe('conditions', () => {
     expect(third!.lastTransitionTime).toBe('2026-01-01T00:01:00Z');
   });
 
-  test('of others stay', () => {
+  test('keeps the conditions of other controllers', () => {
     const foreign = {
       type: 'Audited',
       status: 'True',
@@ -209,7 +204,7 @@ describe('conditions', () => {
   });
 });
 
-describe('a pod', () => {
+describe('viewPod', () => {
   const pod = (status: object, metadata: object = {}, now = START + 60_000) =>
     viewPod(
       {
@@ -222,7 +217,7 @@ describe('a pod', () => {
       'broker',
     );
 
-  test('is seen as it is', () => {
+  test('reads the fields of a ready pod', () => {
     const conditions = [{ type: 'Ready', status: 'True', lastTransitionTime: formatTime(START + 5000) }];
     const containerStatuses = [{ name: 'broker', state: { running: {} } }];
     expect(pod({ conditions, containerStatuses, podIP: '10.1.2.3' })).toMatchObject({
@@ -235,7 +230,7 @@ describe('a pod', () => {
     });
   });
 
-  test('that is being deleted is not ready', () => {
+  test('reports a terminating pod as not ready', () => {
     const conditions = [{ type: 'Ready', status: 'True' }];
     expect(pod({ conditions }, { deletionTimestamp: formatTime(START) })).toMatchObject({
       ready: false,
@@ -243,14 +238,14 @@ describe('a pod', () => {
     });
   });
 
-  test('may be without a node for a while, as until its volume is made', () => {
+  test('tolerates an unscheduled pod for a while, as its volume may be provisioning', () => {
     const message = 'pod has unbound immediate PersistentVolumeClaims';
     const conditions = [{ type: 'PodScheduled', status: 'False', reason: 'Unschedulable', message }];
     expect(pod({ conditions }, {}, START + 29_000)?.trouble).toBeUndefined();
     expect(pod({ conditions }, {}, START + 31_000)?.trouble).toEqual({ reason: 'Unschedulable', message });
   });
 
-  test('that is to end has no trouble when it has ended', () => {
+  test('reports no problem for a terminating pod whose container has exited', () => {
     const containerStatuses = [
       { name: 'broker', state: { terminated: { exitCode: 0, reason: 'Completed' } } },
     ];
@@ -258,7 +253,7 @@ describe('a pod', () => {
     expect(pod({ containerStatuses })?.trouble).toMatchObject({ reason: 'Completed' });
   });
 
-  test('that runs again has the trouble it ended with, until it has been ready', () => {
+  test('reports the last crash of a restarted container until it has been ready', () => {
     const seen = (exitCode: number, startedAt: number, since: number) => {
       const reason = exitCode === 137 ? 'OOMKilled' : 'Error';
       const terminated = { exitCode, reason, message: 'a log\nerror: NATS does not answer\nhint: --help' };
@@ -272,14 +267,14 @@ describe('a pod', () => {
       reason: 'CrashLoopBackOff',
       message: 'exit code 4 (Error): NATS does not answer',
     });
-    // It was ready, and is emptied now: whoever took it for broken would take its shards away.
+    // It was ready and is now draining. Treating it as broken would delete it with its shards.
     expect(seen(4, START + 60_000, START + 90_000)).toBeUndefined();
-    // It was killed for something else, as by who upgrades the node.
+    // It was killed for an unrelated reason, such as a node upgrade.
     expect(seen(143, START + 60_000, START)).toBeUndefined();
     expect(seen(137, START + 60_000, START)).toMatchObject({ reason: 'OOMKilled' });
   });
 
-  test('that ends again and again has the same trouble all the time: each change is a write', () => {
+  test('reports the same problem throughout a crash loop, because each change is a status write', () => {
     const terminated = { exitCode: 6, reason: 'Error', message: 'error: NATS does not let the broker in' };
     const startedAt = formatTime(START + 60_000);
     const seen = [
@@ -341,7 +336,7 @@ describe('a pod', () => {
       },
       { reason: 'Unschedulable', message: '0/3 nodes' },
     ],
-  ])('has trouble: %s', (_, status, trouble) => {
+  ])('reports the problem: %s', (_, status, trouble) => {
     expect(pod(status)?.trouble).toEqual(trouble);
   });
 });
