@@ -11,12 +11,13 @@ import { HubError, messageOf } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { silent } from '../std/logger.ts';
 import { pemIn, textIn } from '../std/text.ts';
+import type { Screen } from '../std/terminal.ts';
 import type { Target } from './caller.ts';
 import type { FaultProxy } from './bench/fault-proxy.ts';
 import { Caller } from './caller.ts';
 import { createLogger } from '../server/logger.ts';
 import { Output, warn } from './output.ts';
-import type { Screen, Terminal } from './terminal.ts';
+import type { Terminal } from './terminal.ts';
 
 /** Options that all commands accept. */
 export interface GlobalFlags {

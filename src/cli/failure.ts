@@ -1,9 +1,9 @@
 import { CommanderError } from 'commander';
 import { TaskFailedError } from '../client/failures.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
-import { note, printable, printableJson } from './output.ts';
-import type { Screen } from './terminal.ts';
-import { colorsOf } from './terminal.ts';
+import type { Screen } from '../std/terminal.ts';
+import { colorsOf, printable, printableJson } from '../std/terminal.ts';
+import { note } from './output.ts';
 
 /** The command did what it was asked for, but the outcome is bad. Exit code 3. */
 export class BadOutcome extends Error {}

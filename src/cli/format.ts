@@ -1,12 +1,6 @@
 /** Formats values for people; programs get them unchanged. */
 
 const SIZES = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
-const SPANS = [
-  ['d', 86_400_000],
-  ['h', 3_600_000],
-  ['m', 60_000],
-  ['s', 1000],
-] as const;
 
 /** `17 B`, `3.4 MiB`. */
 export function bytes(value: number): string {
@@ -22,17 +16,6 @@ export function bytes(value: number): string {
 /** `1,234,567`. */
 export function count(value: number): string {
   return Math.round(value).toLocaleString('en-US');
-}
-
-/** A duration in its largest one or two units: `350ms`, `42s`, `3m20s`, `5d`. */
-export function span(ms: number): string {
-  if (ms < 1000) return `${Math.max(0, Math.round(ms))}ms`;
-  const index = SPANS.findIndex(([, length]) => ms >= length);
-  const [unit, length] = SPANS[index]!;
-  const whole = Math.floor(ms / length);
-  const next = SPANS[index + 1];
-  const rest = next === undefined || whole >= 10 ? 0 : Math.floor((ms - whole * length) / next[1]);
-  return `${whole}${unit}${rest === 0 ? '' : `${rest}${next![0]}`}`;
 }
 
 /** Milliseconds with about three significant digits: `0.18`, `4.20`, `1,250`. */

@@ -1,6 +1,6 @@
 import widthOf from 'string-width';
-import type { Colors, Screen } from './terminal.ts';
-import { colorsOf } from './terminal.ts';
+import type { Colors, Screen } from '../std/terminal.ts';
+import { colorsOf, printable, printableJson } from '../std/terminal.ts';
 
 /** One column of a table. */
 export interface Column<T> {
@@ -82,17 +82,6 @@ export class Output {
   raw(bytes: Uint8Array): void {
     this.stream.write(bytes);
   }
-}
-
-/** Removes control characters, so that text from others can't control the terminal. */
-export function printable(text: string): string {
-  // eslint-disable-next-line no-control-regex
-  return text.replaceAll(/[\u0000-\u0008\u000b-\u001f\u007f-\u009f]+/g, ' ');
-}
-
-/** Escapes the control characters that `JSON.stringify` leaves in strings: DEL and C1. The values stay the same. */
-export function printableJson(json: string): string {
-  return json.replaceAll(/[\u007f-\u009f]/g, (control) => `\\u00${control.charCodeAt(0).toString(16)}`);
 }
 
 /** Writes a line for people, without control characters. */

@@ -1,12 +1,12 @@
 import { SingleBar } from 'cli-progress';
-import type { Screen } from './terminal.ts';
+import type { Terminal } from './terminal.ts';
 
 /** A progress bar, shown only on a terminal. */
 export class Progress implements Disposable {
   private readonly bar: SingleBar | undefined;
 
   /** @param what label in front of the bar */
-  constructor(screen: Screen, what: string, total: number) {
+  constructor(screen: Terminal['stderr'], what: string, total: number) {
     if (screen.isTTY !== true) return;
     const format = `${what} {bar} {percentage} %  {note}`;
     this.bar = new SingleBar({

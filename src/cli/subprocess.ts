@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ReceivedTask, TaskContext } from '../client/index.ts';
 import { PermanentError, RetryLater } from '../client/failures.ts';
-import { printable } from './output.ts';
+import { printable } from '../std/terminal.ts';
 import type { Terminal } from './terminal.ts';
 
 /** EX_DATAERR of sysexits.h: the input is wrong, so a retry would not help. */

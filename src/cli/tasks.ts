@@ -1,32 +1,18 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Command } from 'commander';
-import type { TaskCause, TaskQuery } from '../client/index.ts';
+import type { TaskQuery } from '../client/index.ts';
+import { whyOf } from '../client/task-summary.ts';
 import { HubError } from '../std/errors.ts';
 import { browse, TaskInfo } from '../client/task-query.ts';
+import { span } from '../std/duration.ts';
 import type { GetTaskRequestSchema, TaskWait } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
-import { bytes, span, time } from './format.ts';
+import { bytes } from './format.ts';
 import type { Column } from './output.ts';
 import { figures } from './output.ts';
 import { taskView } from './views.ts';
-
-const WAITS: Readonly<Record<TaskCause, string>> = {
-  unknown: '',
-  turn: 'it is in line',
-  delay: 'delayed by its publisher',
-  backoff: 'tried again later',
-  'no-worker': 'nobody works on it',
-  type: 'no worker takes its type',
-  credit: 'all workers are busy',
-  work: '',
-  log: 'the log is almost full',
-  owner: 'the broker is not ready',
-  ending: '',
-  throttle: 'throttled',
-  suspect: 'its last workers have died',
-};
 
 /** Looks a task up; undefined if it is unknown. Without its mailbox, all unfinished tasks are searched. */
 export async function getTask(
@@ -58,22 +44,6 @@ export function listTasks(cli: Cli, broker: Caller, query: TaskQuery): AsyncIter
     query,
     (pools) => cli.miss(pools),
   );
-}
-
-/** Leaves out results that wait in reply mailboxes, because people look for tasks. */
-export async function* withoutResults(tasks: AsyncIterable<TaskInfo>): AsyncGenerator<TaskInfo, undefined> {
-  for await (const task of tasks) if (!task.mailbox.startsWith('reply:')) yield task;
-}
-
-/** Longest reason in a list. Errors of models may quote pages of their input. */
-const REASON = 200;
-
-/** In a few words, why a task waits or was given up; empty if it runs. */
-export function whyOf({ waitsFor, deadReason, deadError, repeat, notBeforeMs }: TaskInfo): string {
-  if (repeat) return `repeats ${repeat.cron} ${repeat.timeZone}, next ${time(notBeforeMs ?? 0)}`;
-  if (waitsFor) return WAITS[waitsFor];
-  const reason = [deadReason, deadError].filter(Boolean).join(': ');
-  return reason.length > REASON ? `${reason.slice(0, REASON)}…` : reason;
 }
 
 /** Shows a list of tasks. People see `none` instead of an empty one. */

@@ -1,26 +1,11 @@
 import type { Readable, Writable } from 'node:stream';
-import pc from 'picocolors';
-
-/** An output stream, which may be a terminal. */
-export type Screen = Writable & {
-  readonly isTTY?: boolean;
-  readonly columns?: number;
-  readonly rows?: number;
-};
-
-/** Colours for a stream; none if it is not a terminal, or NO_COLOR is set. */
-export function colorsOf(screen: Screen): Colors {
-  return pc.createColors(screen.isTTY === true && pc.isColorSupported);
-}
-
-/** Functions that colour text. */
-export type Colors = ReturnType<typeof pc.createColors>;
+import type { Screen } from '../std/terminal.ts';
 
 /** The environment of a command: streams, variables and signals. */
 export interface Terminal {
   readonly stdin: Readable & { readonly isTTY?: boolean };
-  readonly stdout: Screen;
-  readonly stderr: Screen;
+  readonly stdout: Writable & Screen;
+  readonly stderr: Writable & Screen;
   readonly env: Readonly<Record<string, string | undefined>>;
   /**
    * Lets the caller end gracefully. Until disposed, SIGINT, SIGTERM and SIGHUP abort the returned signal instead of

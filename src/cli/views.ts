@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { TaskInfo, TaskProgress, TaskResult } from '../client/index.ts';
-import { span, time } from './format.ts';
+import { span } from '../std/duration.ts';
+import { time } from './format.ts';
 
 /** A task, a result or a progress report. */
 interface Carrier {

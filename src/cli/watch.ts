@@ -1,13 +1,12 @@
 import type { Hub, TaskProgress } from '../client/index.ts';
 import { TaskInfo } from '../client/task-query.ts';
 import type { Clock, Timer } from '../std/clock.ts';
+import { suggestMailbox } from '../client/mailbox-hints.ts';
+import type { Screen } from '../std/terminal.ts';
+import { colorsOf, printable } from '../std/terminal.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from './cli.ts';
 import { sentenceOf } from './commands/task-why.ts';
-import { suggestMailbox } from './suggestions.ts';
-import { printable } from './output.ts';
-import type { Screen } from './terminal.ts';
-import { colorsOf } from './terminal.ts';
 
 /** Most tasks are done before that. */
 const LOOK_MS = 2_000;

@@ -2,9 +2,8 @@ import { pino, stdSerializers, stdTimeFunctions } from 'pino';
 import type { Config } from '../config/schema.ts';
 import type { LogFields, Logger, LogLevel, LogThreshold } from '../std/logger.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
-import { printable, printableJson } from '../cli/output.ts';
-import type { Colors, Screen } from '../cli/terminal.ts';
-import { colorsOf } from '../cli/terminal.ts';
+import type { Colors, Screen } from '../std/terminal.ts';
+import { colorsOf, printable, printableJson } from '../std/terminal.ts';
 
 const LEVELS: Readonly<Record<string, readonly [color: 'dim' | 'green' | 'yellow' | 'red', name: string]>> = {
   20: ['dim', 'debug'],

@@ -2,14 +2,13 @@ import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import type { Hub } from '../../client/index.ts';
-import type { Clock, Timer } from '../../std/clock.ts';
+import type { Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../cli.ts';
 import { BadOutcome } from '../failure.ts';
 import { count, rate } from '../format.ts';
 import { Progress } from '../progress.ts';
-import type { Screen } from '../terminal.ts';
 import { aborted } from '../terminal.ts';
 import { Load } from './load.ts';
 import type { BenchPlan } from './plan.ts';
@@ -35,7 +34,7 @@ export async function runBench(
 ): Promise<void> {
   const { clock, terminal } = cli;
   const output = cli.output(command);
-  // First, because not everybody may ask: there would be no report of all that follows.
+  // Called first: if the caller lacks this permission, the whole run would end without a report.
   using broker = cli.caller(command);
   const cluster = await broker.call(Broker.method.describeCluster, {});
   using interruption = terminal.untilInterrupted();
@@ -59,7 +58,7 @@ export async function runBench(
       timings,
       timeline,
     });
-    // No broker may serve the mailboxes for now.
+    // Attaching blocks while no broker owns the mailboxes, so it must be interruptible.
     if (!signal.aborted) await Promise.race([load.attach(), interrupted]);
     if (signal.aborted) throw new HubError('cancelled', 'interrupted before it had begun');
     signal.addEventListener('abort', () => load.stop());
@@ -71,7 +70,7 @@ export async function runBench(
       breaking = clock.after(plan.breakMs, breakOne);
     };
     if (breaker !== undefined) breaking = clock.after(plan.breakMs, breakOne);
-    await watched(load, plan, clock, terminal.stderr);
+    await watched(load, plan, cli);
     breaking?.cancel();
     await load.detach();
     timeline.end();
@@ -89,8 +88,8 @@ export async function runBench(
 }
 
 /** Runs the load, and shows its progress. */
-async function watched(load: Load, plan: BenchPlan, clock: Clock, screen: Screen): Promise<void> {
-  using progress = new Progress(screen, 'bench', plan.warmupMs + plan.durationMs);
+async function watched(load: Load, plan: BenchPlan, { clock, terminal }: Cli): Promise<void> {
+  using progress = new Progress(terminal.stderr, 'bench', plan.warmupMs + plan.durationMs);
   const begun = clock.now();
   const look = (): void => {
     const { accepted, ended, open } = load.ledger;

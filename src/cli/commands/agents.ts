@@ -1,8 +1,9 @@
 import type { Command } from 'commander';
+import { span } from '../../std/duration.ts';
 import type { AgentView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
-import { span, time } from '../format.ts';
+import { time } from '../format.ts';
 import { examples, whole } from '../options.ts';
 import { figures } from '../output.ts';
 import { limited, paged } from '../paged.ts';

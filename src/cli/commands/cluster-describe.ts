@@ -1,9 +1,10 @@
 import type { Command } from 'commander';
 import { durabilityName } from '../../client/messages.ts';
+import { span } from '../../std/duration.ts';
 import type { BrokerView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../cli.ts';
-import { count, percent, rate, span, time } from '../format.ts';
+import { count, percent, rate, time } from '../format.ts';
 import { examples } from '../options.ts';
 import type { Column } from '../output.ts';
 import { figures } from '../output.ts';

@@ -2,10 +2,11 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
+import { span } from '../../std/duration.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../cli.ts';
 import { BadOutcome } from '../failure.ts';
-import { count, span } from '../format.ts';
+import { count } from '../format.ts';
 import { durationOption, examples } from '../options.ts';
 
 interface Flags {

@@ -2,10 +2,10 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { FILE_ENV } from '../../config/keys.ts';
 import { envValue } from '../../std/broker-address.ts';
+import { printable } from '../../std/terminal.ts';
 import type { Cli } from '../cli.ts';
 import { globalFlags } from '../cli.ts';
 import { examples } from '../options.ts';
-import { printable } from '../output.ts';
 
 /** `agenthub config path` */
 export function addConfigPath(config: Command, cli: Cli): void {

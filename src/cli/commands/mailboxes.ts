@@ -1,10 +1,11 @@
 import type { Command } from 'commander';
 import { deadMailbox, keptMailbox } from '../../core/mailbox-name.ts';
+import { span } from '../../std/duration.ts';
 import type { MailboxView } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from '../caller.ts';
 import type { Cli } from '../cli.ts';
-import { bytes, count, span } from '../format.ts';
+import { bytes, count } from '../format.ts';
 import { examples, whole } from '../options.ts';
 import type { Column } from '../output.ts';
 import { figures } from '../output.ts';

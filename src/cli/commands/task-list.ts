@@ -1,11 +1,12 @@
 import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { TaskInfo, TaskState } from '../../client/index.ts';
+import { withoutResults } from '../../client/task-summary.ts';
 import type { Cli } from '../cli.ts';
 import { hintAtCapability } from '../suggestions.ts';
 import { examples, whole, withChoices } from '../options.ts';
 import { limited } from '../paged.ts';
-import { listTasks, showTasks, withoutResults } from '../tasks.ts';
+import { listTasks, showTasks } from '../tasks.ts';
 
 interface Flags {
   readonly state?: readonly Exclude<TaskState, 'unknown'>[];

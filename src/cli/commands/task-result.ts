@@ -4,11 +4,11 @@ import { HubError } from '../../std/errors.ts';
 import type { Delivery } from '../../client/index.ts';
 import { TaskResult } from '../../client/messages.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
+import { span } from '../../std/duration.ts';
+import { printable } from '../../std/terminal.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Cli } from '../cli.ts';
-import { span } from '../format.ts';
 import { durationOption, examples, whole } from '../options.ts';
-import { printable } from '../output.ts';
 import { resultView, shown } from '../views.ts';
 
 interface Flags {

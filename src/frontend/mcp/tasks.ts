@@ -1,11 +1,12 @@
 import { TaskFailedError } from '../../client/failures.ts';
-import type { Hub, TaskInfo, TaskInput, TaskProgress, TaskResult, TaskState } from '../../client/index.ts';
+import type { TaskInfo, TaskInput, TaskProgress, TaskResult, TaskState } from '../../client/index.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { systemRandom } from '../../std/system.ts';
 import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
+import type { BrokerClient } from './broker-client.ts';
 
 /** Interval of lookups of a task that another process has published, in milliseconds. */
 const POLL_MS = 250;
@@ -55,7 +56,7 @@ export class McpTasks {
   }
 
   /** Publishes a task, and returns its id. If an identical task was recently abandoned, returns its id instead. */
-  ask(hub: Hub, to: string, payload: TaskInput['payload']): string {
+  ask(broker: BrokerClient, to: string, payload: TaskInput['payload']): string {
     const key = JSON.stringify([to, payload]);
     for (const [id, task] of this.open) {
       if (task.key !== key || task.retryUntilMs <= this.clock.now()) continue;
@@ -68,7 +69,7 @@ export class McpTasks {
       task.progress = progress;
       for (const waiter of task.waiters) waiter.onProgress(progress);
     };
-    const result = hub
+    const result = broker
       .request({ to, id, payload, keepResult: true }, { signal: request.signal, onProgress })
       .catch((error: unknown) => {
         if (error instanceof TaskFailedError) return error.result;
@@ -112,7 +113,7 @@ export class McpTasks {
    * @throws HubError if the task was refused, is unknown, or has ended without a result that can be read.
    */
   async result(
-    hub: Hub,
+    broker: BrokerClient,
     id: string,
     mailbox: string | undefined,
     waiter: Waiter,
@@ -123,7 +124,7 @@ export class McpTasks {
       waiter.signal.addEventListener('abort', () => resolve(undefined));
     });
     if (task === undefined)
-      return this.returned.get(id) ?? Promise.race([this.poll(hub, id, mailbox, waiter), stopped]);
+      return this.returned.get(id) ?? Promise.race([this.poll(broker, id, mailbox, waiter), stopped]);
     if (task.progress !== undefined) waiter.onProgress(task.progress);
     task.waiters.add(waiter);
     const result = await Promise.race([task.result, stopped]).finally(() => task.waiters.delete(waiter));
@@ -134,14 +135,14 @@ export class McpTasks {
   }
 
   /** Cancels a task or a schedule. @throws HubError `not_found` if it is unknown or has ended. */
-  async cancel(hub: Hub, id: string): Promise<void> {
+  async cancel(broker: BrokerClient, id: string): Promise<void> {
     const task = this.open.get(id);
     const named = { id, mailbox: this.mailboxOf(id) };
-    let outcome = await hub.cancel(named);
+    let outcome = await broker.cancel(named);
     if (outcome === 'not_found' && task !== undefined) {
       // The publish is being retried. Stop that, and cancel a try that may have been accepted meanwhile.
       task.request.abort();
-      outcome = (await hub.cancel(named)) === 'too_late' ? 'too_late' : 'cancelled';
+      outcome = (await broker.cancel(named)) === 'too_late' ? 'too_late' : 'cancelled';
     }
     if (outcome === 'cancelled') return void this.open.delete(id);
     const why = outcome === 'too_late' ? ': it has already ended' : '';
@@ -149,7 +150,7 @@ export class McpTasks {
   }
 
   private async poll(
-    hub: Hub,
+    broker: BrokerClient,
     id: string,
     given: string | undefined,
     { signal, onProgress }: Waiter,
@@ -157,7 +158,7 @@ export class McpTasks {
     let mailbox = given;
     let reportedAtMs = 0;
     while (!signal.aborted) {
-      const info = await hub.getTask({ mailbox, id, includeResult: true });
+      const info = await broker.getTask({ mailbox, id, includeResult: true });
       if (info?.result !== undefined) return info.result;
       if (info === undefined || !UNFINISHED.has(info.state)) throw noResult(id, mailbox, info);
       // Without its mailbox, the task could not be found once it has ended.

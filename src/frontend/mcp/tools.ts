@@ -1,16 +1,17 @@
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import { McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
-import type { Hub, TaskProgress, TaskQuery } from '../../client/index.ts';
+import type { TaskProgress, TaskQuery } from '../../client/index.ts';
 import { withTimeout } from '../../client/timeout.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
+import { isServed, suggestMailbox } from '../../client/mailbox-hints.ts';
+import { whyOf, withoutResults } from '../../client/task-summary.ts';
+import { span } from '../../std/duration.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { span } from '../../cli/format.ts';
+import type { BrokerClient } from './broker-client.ts';
 import { contentOf, text } from './content.ts';
 import type { McpTasks, Waiter } from './tasks.ts';
-import { isServed, suggestMailbox } from '../../cli/suggestions.ts';
-import { whyOf, withoutResults } from '../../cli/tasks.ts';
 
 /** The most agents that are listed. A model can't choose among more. */
 const LISTED = 1000;
@@ -34,7 +35,7 @@ task. Some take long: then you get the id of the task, and get_result waits for 
 /** Options of {@link mcpServer}. */
 export interface McpOptions {
   /** Resolves with the connection to the broker. Called for each tool call, which fails if this rejects. */
-  readonly connection: () => Promise<Hub>;
+  readonly connection: () => Promise<BrokerClient>;
   readonly tasks: McpTasks;
   readonly clock: Clock;
   readonly version: string;
@@ -90,12 +91,12 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
       inputSchema: z.object({ agent: AGENT, task: TASK }),
     },
     async ({ agent, task }, context) => {
-      const hub = await connection();
+      const broker = await connection();
       const { signal } = context.mcpReq;
       signal.throwIfAborted();
-      const id = tasks.ask(hub, agent, task);
+      const id = tasks.ask(broker, agent, task);
       signal.addEventListener('abort', () => tasks.abandon(id));
-      return outcome(hub, { id, mailbox: agent, offset: 0 }, context);
+      return outcome(broker, { id, mailbox: agent, offset: 0 }, context);
     },
   );
 
@@ -139,10 +140,15 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
       }),
     },
     async ({ agent, task, task_id: id, cron, time_zone: timeZone }) => {
-      const hub = await connection();
-      const { duplicate } = await hub.publish({ to: agent, id, payload: task, repeat: { cron, timeZone } });
+      const broker = await connection();
+      const { duplicate } = await broker.publish({
+        to: agent,
+        id,
+        payload: task,
+        repeat: { cron, timeZone },
+      });
       // An unchanged schedule is a duplicate, too, and goes on.
-      if (duplicate === true && (await hub.getTask({ mailbox: agent, id }))?.repeat === undefined)
+      if (duplicate === true && (await broker.getTask({ mailbox: agent, id }))?.repeat === undefined)
         throw new HubError(
           'conflict',
           `nothing was scheduled: the task_id ${id} is already used; choose another`,
@@ -165,7 +171,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
 
   /** The result of a task or, if it takes long, how to get it later. A cancelled call leaves the task running. */
   async function outcome(
-    hub: Hub,
+    broker: BrokerClient,
     {
       id,
       mailbox,
@@ -181,10 +187,10 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
       signal: AbortSignal.any([mcpReq.signal, timeout.signal]),
       onProgress: (latest) => report((progress = latest)),
     };
-    const result = await tasks.result(hub, id, mailbox, waiter).finally(() => timer.cancel());
+    const result = await tasks.result(broker, id, mailbox, waiter).finally(() => timer.cancel());
     if (result !== undefined) return contentOf(result, offset);
     mcpReq.signal.throwIfAborted();
-    return text(await stateOf(hub, clock, id, mailbox, progress));
+    return text(await stateOf(broker, clock, id, mailbox, progress));
   }
 
   return server;
@@ -205,14 +211,14 @@ function reporterOf({ _meta, notify }: ServerContext['mcpReq']): Waiter['onProgr
 
 /** Why there is no result yet, and what to do about it. */
 async function stateOf(
-  hub: Hub,
+  broker: BrokerClient,
   clock: Clock,
   id: string,
   to: string | undefined,
   progress: TaskProgress | undefined,
 ): Promise<string> {
   const advice = 'Call get_result with this task_id to wait for it.';
-  if (hub.state === 'reconnecting')
+  if (broker.state === 'reconnecting')
     return `Task ${id} has an unknown state, because the broker can't be reached. ${advice}`;
   let why = progress && `It is at ${progress.percent} %${progress.message && `: ${progress.message}`}.`;
   // Without a connection, the question would take longer than an application waits.
@@ -220,20 +226,20 @@ async function stateOf(
     await withTimeout(
       clock,
       HINT_MS,
-      hintFor(hub, to).then((hint) => (why = hint)),
+      hintFor(broker, to).then((hint) => (why = hint)),
     );
   return [`Task ${id} is not done yet.`, why, advice].filter(Boolean).join(' ');
 }
 
 /** What to know if nobody works for the agent. Who may not see mailboxes is told nothing. */
-async function hintFor(hub: Hub, to: string): Promise<string> {
-  if (await isServed(hub, to).catch(() => true)) return '';
-  return `Nobody works for ${to} now. ${await suggestMailbox(hub, to)}`.trimEnd();
+async function hintFor(broker: BrokerClient, to: string): Promise<string> {
+  if (await isServed(broker, to).catch(() => true)) return '';
+  return `Nobody works for ${to} now. ${await suggestMailbox(broker, to)}`.trimEnd();
 }
 
 /** Who works on what, one mailbox per line. */
-async function listed(hub: Hub): Promise<string> {
-  const { agents, nextPageToken } = await hub.call(Admin.method.listAgents, { pageSize: LISTED });
+async function listed(broker: BrokerClient): Promise<string> {
+  const { agents, nextPageToken } = await broker.call(Admin.method.listAgents, { pageSize: LISTED });
   const workers = new Map<string, { free: number; busy: number }>();
   for (const { mailbox, listener, inFlight } of agents) {
     if (listener || mailbox.startsWith('reply:')) continue;
@@ -249,14 +255,14 @@ async function listed(hub: Hub): Promise<string> {
 
 /** The first tasks, one per line. */
 async function listedTasks(
-  hub: Hub,
+  broker: BrokerClient,
   now: number,
   agent?: string,
   states?: TaskQuery['states'],
 ): Promise<string[]> {
   const lines: string[] = [];
   const query = { mailbox: agent, states, pageSize: TASKS + 1 };
-  for await (const task of withoutResults(hub.listTasks(query))) {
+  for await (const task of withoutResults(broker.listTasks(query))) {
     if (lines.length === TASKS) return [...lines, 'and more'];
     const why = task.state === 'running' ? `${task.executor} works on it` : whyOf(task);
     const facts = [task.state, `${span(now - task.acceptedAtMs)} old`, why].filter(Boolean);

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { bytes, milliseconds, rate, span } from '../../../src/cli/format.ts';
+import { bytes, milliseconds, rate } from '../../../src/cli/format.ts';
 import { PassThrough } from 'node:stream';
 import { Output } from '../../../src/cli/output.ts';
 
@@ -11,17 +11,6 @@ test.each([
   [1_500_000, '1.4 MiB'],
   [5 * 2 ** 40, '5 TiB'],
 ])('%p bytes are %s', (value, text) => expect(bytes(value)).toBe(text));
-
-test.each([
-  [0, '0ms'],
-  [999, '999ms'],
-  [1000, '1s'],
-  [61_000, '1m1s'],
-  [3_600_000, '1h'],
-  [5 * 3_600_000 + 59_000, '5h'],
-  [9 * 86_400_000 + 3_600_000, '9d1h'],
-  [12 * 86_400_000 + 3_600_000, '12d'],
-])('%p milliseconds take %s', (ms, text) => expect(span(ms)).toBe(text));
 
 test('figures keep the digits that count', () => {
   expect([0.1234, 12.34, 1234].map(milliseconds)).toEqual(['0.12', '12.3', '1,234']);

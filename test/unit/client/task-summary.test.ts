@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { TaskInfo } from '../../../src/client/task-query.ts';
-import { whyOf } from '../../../src/cli/tasks.ts';
+import { whyOf } from '../../../src/client/task-summary.ts';
 import { TaskViewSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 
 test('a list says how a long error begins, and not all of it', () => {
