@@ -4,7 +4,7 @@ import { HubError } from '../../src/std/errors.ts';
 
 /** What the operator serves over HTTP. */
 export interface OperatorPages {
-  /** Whether the caches are complete. */
+  /** Whether the informer caches have synced. */
   readonly ready: () => boolean;
   readonly metrics: { readonly contentType: string; metrics(): Promise<string> };
 }

@@ -3,7 +3,7 @@ import type { BrokerCluster } from '../api/brokercluster.ts';
 import type { PoolSpec } from '../api/spec.ts';
 import type { NatsKeys } from './nats/keys.ts';
 
-/** Whether Kubernetes has these kinds, which are not part of it. */
+/** Whether the CRDs of these kinds are installed. */
 export interface OptionalKinds {
   readonly serviceMonitor: boolean;
   readonly prometheusRule: boolean;
@@ -11,24 +11,24 @@ export interface OptionalKinds {
   readonly certificate: boolean;
 }
 
-/** Everything that the child objects of a cluster depend on. */
+/** The input from which the child objects of a cluster are built. */
 export interface Context {
   readonly cluster: BrokerCluster;
   readonly images: Images;
   readonly kinds: OptionalKinds;
-  /** Fingerprints of Secrets that brokers read only at their start, by the name of the Secret. */
+  /** Fingerprints of the Secrets that brokers read only at startup, by Secret name. */
   readonly secrets: Readonly<Record<string, string>>;
   /** The public keys of users of managed NATS; undefined until their Secrets exist. */
   readonly natsKeys: NatsKeys | undefined;
-  /** A fingerprint of the certificate of the managed NATS servers, which read it only at their start. */
+  /** A fingerprint of the certificate of the managed NATS servers, which read it only at startup. */
   readonly natsCertificate?: string | undefined;
   /** The existing volumes of the managed NATS servers. */
   readonly natsVolumes?: readonly VolumeView[] | undefined;
-  /** The size in the volumeClaimTemplates of their StatefulSet, which can't be changed. */
+  /** The size in the volumeClaimTemplates of their StatefulSet, which is immutable. */
   readonly natsClaimSize?: string | undefined;
   /** The issuer of service account tokens, if known. */
   readonly issuer: string | undefined;
-  /** Whether pods have IPv6 addresses, and perhaps no others. */
+  /** Whether pods have IPv6 addresses, possibly without IPv4. */
   readonly ipv6?: boolean | undefined;
 }
 
@@ -36,13 +36,13 @@ export interface Context {
 export interface VolumeView {
   readonly claim: string;
   readonly requested: number;
-  /** The current size, which follows a request some time later. */
+  /** The actual size, which lags behind `requested` during an expansion. */
   readonly capacity: number;
 }
 
 /** The images in use. */
 export interface Images {
-  /** By the name of the pool. */
+  /** By pool name. */
   readonly brokers: Readonly<Record<string, string>>;
   readonly nats: string;
 }
@@ -67,9 +67,9 @@ export const nameOf = {
   nats: ({ metadata }: BrokerCluster): string => `${metadata.name}-nats`,
   /** The headless Service of the NATS servers. */
   natsPeers: ({ metadata }: BrokerCluster): string => `${metadata.name}-nats-peers`,
-  /** The Secret that only the operator and the brokers need. */
+  /** The Secret with the admin token, which only the operator and the brokers use. */
   internalSecret: ({ metadata }: BrokerCluster): string => `${metadata.name}-internal`,
-  /** The Secret with the agents' token that the operator has generated. */
+  /** The Secret with the generated agent token. */
   agentSecret: ({ metadata }: BrokerCluster): string => `${metadata.name}-agent-token`,
   /** The Secret with the credential of the brokers for managed NATS. */
   natsCredentials: ({ metadata }: BrokerCluster): string => `${metadata.name}-nats-credentials`,
@@ -82,35 +82,35 @@ export const nameOf = {
 
 /** Keys of the internal Secret. */
 export const INTERNAL_KEYS = { adminToken: 'admin-token' } as const;
-/** Whether agents log in with the token that the operator has generated. */
+/** Whether agents authenticate with the generated token. */
 export function usesAgentToken({ spec }: BrokerCluster): boolean {
   return !spec.auth.anonymous && spec.auth.tokens === undefined;
 }
 
-/** The key of the Secret for agents. */
+/** The key of the token in the agent Secret. */
 export const AGENT_TOKEN_KEY = 'token';
 /** The prefix of all streams, subjects and inboxes in managed NATS. */
 export const NATS_PREFIX = 'agenthub';
 
-/** An annotation of a BrokerCluster, set by people: pauses updates of brokers and NATS servers. */
+/** A user's annotation on a BrokerCluster that pauses updates of brokers and NATS servers. */
 export const PAUSE_UPDATE = 'agenthub.io/pause-update';
 /** Any new value restarts all brokers and NATS servers, one at a time. */
 export const RESTART = 'agenthub.io/restart';
 /** Any new value rotates the brokers' credential for managed NATS. */
 export const ROTATE_NATS = 'agenthub.io/rotate-nats-credentials';
-/** Pauses everything that the operator does with this cluster. */
+/** Pauses all changes to this cluster. */
 export const PAUSE = 'agenthub.io/pause';
-/** Keys of the brokers' configuration, separated by commas, that the operator does not validate. */
+/** Comma-separated broker configuration keys that the operator does not validate. */
 export const UNCHECKED_CONFIG = 'agenthub.io/unchecked-config';
 /**
- * On StatefulSets: the image that was chosen. In the pod template, others may change it, such as a webhook that adds a
- * digest.
+ * On StatefulSets: the image that the operator chose. The pod template can't record it, because a webhook may change
+ * the image there, for example by adding a digest.
  */
 export const IMAGE = 'agenthub.io/image';
-/** On pods: a fingerprint of the spec that they were made from. */
+/** On pods: a fingerprint of the spec that they were created from. */
 export const REVISION = 'agenthub.io/revision';
 
-/** Labels by which objects and pods are found. */
+/** Labels used in selectors. */
 export const LABEL = {
   cluster: 'agenthub.io/cluster',
   pool: 'agenthub.io/pool',
@@ -150,12 +150,14 @@ export function labels(
   };
 }
 
-/** The pool for mailboxes that no rule matches. The API server makes sure that exactly one pool has no rules. */
+/** The pool for mailboxes that match no rule. CRD validation ensures that exactly one pool has no rules. */
 export function defaultPool({ spec }: BrokerCluster): PoolSpec {
   return spec.pools.find(({ rules }) => rules.length === 0) ?? spec.pools[0]!;
 }
 
-/** The brokers' name for a pool. The one without rules is their default pool, whatever its name in the spec. */
+/**
+ * The name by which brokers know a pool. The pool without rules is their default pool, whatever its name in the spec.
+ */
 export function brokerPool(cluster: BrokerCluster, pool: PoolSpec): string {
   return pool.name === defaultPool(cluster).name ? DEFAULT_POOL : pool.name;
 }
@@ -165,12 +167,12 @@ export function shardsOf({ spec }: BrokerCluster, pool: PoolSpec): number {
   return pool.shards ?? spec.shards;
 }
 
-/** The most pods of a pool with at least one shard for each worker. */
+/** The largest replica count that leaves at least one shard for each process. */
 export function mostReplicas(cluster: BrokerCluster, pool: PoolSpec): number {
   return Math.max(1, Math.floor(shardsOf(cluster, pool) / pool.workers));
 }
 
-/** The workers' own ports, which follow the one that they share; none if there is only one worker. */
+/** The individual gRPC ports of a pod's processes, which follow the shared port; none for a single process. */
 export function workerPorts({ workers }: PoolSpec): readonly number[] {
   return workers === 1 ? [] : Array.from({ length: workers }, (_, index) => PORTS.grpc + 1 + index);
 }

@@ -34,30 +34,30 @@ import { parseTime } from './format.ts';
 
 /** What a plan needs to know about a Secret, without its contents. */
 export interface SecretView {
-  /** Those with something in them. */
+  /** The keys with non-empty values. */
   readonly keys: readonly string[];
   /** Changes with the contents. */
   readonly fingerprint: string;
 }
 
-/** The observed state of a cluster, from which a plan is made. */
+/** The observed state of a cluster: the input of {@link plan}. */
 export interface Snapshot {
   /** Unix ms. */
   readonly now: number;
   readonly cluster: BrokerCluster;
   readonly kinds: OptionalKinds;
-  /** The images for clusters that don't name one, and have no pods yet. */
+  /** The images for new clusters whose spec names none. */
   readonly defaultImages: { readonly broker: string; readonly nats: string };
   /** Whether pods have IPv6 addresses. */
   readonly ipv6?: boolean | undefined;
   /** All existing child objects, except for pods and Secrets. */
   readonly children: readonly KubeObject[];
-  /** What is left of a deleted cluster with the same name. */
+  /** Remaining objects of a deleted cluster with the same name. */
   readonly former?: readonly string[] | undefined;
-  /** By the name of the pool. */
+  /** By pool name. */
   readonly pods: Readonly<Record<string, readonly PodView[]>>;
   readonly natsPods: readonly PodView[];
-  /** The existing Secrets among those that the spec refers to, or the operator creates. */
+  /** The Secrets that exist, among those that the spec references or the operator creates. */
   readonly secrets: Readonly<Record<string, SecretView>>;
   /** The public keys of users of managed NATS; undefined if their Secrets don't exist yet, or can't be read. */
   readonly natsKeys?: NatsKeys | undefined;
@@ -65,12 +65,12 @@ export interface Snapshot {
   readonly natsVolumes?: readonly VolumeView[] | undefined;
   /** The issuer of service account tokens; undefined if it is not needed, or unknown. */
   readonly issuer?: string | undefined;
-  /** A broker's answer about pools and placement; undefined if none was needed, or could be asked. */
+  /** The pools and placement rules that a broker reported; undefined if they aren't needed or no broker responded. */
   readonly placement?: PlacementDocument | undefined;
-  /** Why Kubernetes creates no further pods, if so. */
+  /** Why Kubernetes fails to create pods, if it does. */
   readonly refused?: readonly Blocker[] | undefined;
   readonly foreignAutoscalers: readonly string[];
-  /** What failed when it was last tried, each with its remedy. */
+  /** Failures of the previous reconcile, each with its remedy. */
   readonly obstacles: readonly Blocker[];
   /** Generates a new random token. */
   readonly token: () => string;
@@ -78,13 +78,16 @@ export interface Snapshot {
   readonly natsSeed: () => string;
 }
 
-/** What to do, in this order: create, apply, enlarge, write the status, rotate, place, evacuate and keep, remove. */
+/**
+ * The actions of one reconcile, in this order: create, apply, enlarge, write the status, rotate, place, evacuate and
+ * keep, remove.
+ */
 export interface Plan {
-  /** Objects to create once, and not to change later. */
+  /** Objects that are created once and never updated. */
   readonly create: readonly Child[];
-  /** Objects in their desired state. Those that are in it already need no call. */
+  /** Objects in their desired state. Those that already match need no API call. */
   readonly apply: readonly Child[];
-  /** PersistentVolumeClaims that must request the size in the spec. */
+  /** PersistentVolumeClaims to expand to the size in the spec. */
   readonly enlarge: readonly string[];
   readonly status: BrokerClusterStatus;
   /** The next step of the rotation of the brokers' credential for managed NATS. */
@@ -97,7 +100,7 @@ export interface Plan {
   /** Child objects that are no longer needed. */
   readonly removeObjects: readonly KubeObject[];
   readonly events: readonly PlannedEvent[];
-  /** When to plan again if nothing changes, in milliseconds. */
+  /** When to reconcile again if nothing changes, in milliseconds. */
   readonly againMs: number;
 }
 
@@ -106,7 +109,7 @@ const OBSTACLE_MS = 15_000;
 const CALM_MS = 60_000;
 
 /**
- * Decides what to do about a cluster. Has no effects; apart from new secrets, the same snapshot gives the same plan.
+ * Decides the next actions for a cluster. It has no side effects and, apart from generated secrets, is deterministic.
  */
 export function plan(snapshot: Snapshot): Plan {
   const { now, cluster, secrets } = snapshot;
@@ -116,12 +119,12 @@ export function plan(snapshot: Snapshot): Plan {
     ({ metadata }) => secrets[metadata.name] === undefined,
   );
   const invalid = invalidConfig(context, snapshot.pods);
-  // While new pods could not start, no pod is created or replaced, and running ones continue.
+  // While new pods would fail to start, none is created or replaced, and existing ones keep running.
   const waitsFor = prerequisite(missing.length + create.length, invalid.length);
   const frozen = waitsFor !== undefined;
   const paused = cluster.metadata.annotations[PAUSE] === 'true';
   const all = [...Object.values(snapshot.pods).flat(), ...snapshot.natsPods];
-  // If most nodes seem to be gone, it may be the control plane that is cut off.
+  // If most pods seem lost, the control plane may be partitioned from healthy nodes.
   const blind = all.filter((pod) => isLost(pod, now)).length * 2 > all.length;
   const pools = cluster.spec.pools.map((pool) => {
     const planned = planPool(context, pool, poolState(snapshot, pool.name), now, { waitsFor, blind });
@@ -161,7 +164,7 @@ export function plan(snapshot: Snapshot): Plan {
   const status = statusOf(situation, now);
   const events = eventsOf(situation, status);
   if (paused) return { ...NOTHING, status, events, againMs: CALM_MS };
-  // What is left of the former cluster must go first: it has the same names, and old tokens.
+  // The objects of a deleted cluster must be removed first: they have the same names, and old tokens.
   if (situation.former.length > 0) return { ...NOTHING, status, events, againMs: BUSY_MS };
   const wanted = childrenOf(context, pools);
   return {
@@ -173,7 +176,7 @@ export function plan(snapshot: Snapshot): Plan {
     keep: pools.flatMap(({ keep }) => keep),
     removePods: [
       ...pools.flatMap(({ remove }) => remove),
-      // Pods on lost nodes remain even after the StatefulSet of their pool has gone.
+      // Pods on lost nodes remain even after their StatefulSet is deleted.
       ...Object.entries(snapshot.pods).flatMap(([name, pods]) => {
         if (cluster.spec.pools.some((pool) => pool.name === name)) return [];
         return [...lostPods(pods, now, blind), ...(frozen ? [] : unreachablePod(pods))];
@@ -186,7 +189,7 @@ export function plan(snapshot: Snapshot): Plan {
     rotate: rotation?.step,
     removeObjects: superfluous(snapshot, wanted, leftovers),
     events,
-    // New Secrets are visible to the next plan, which can follow at once unless there are obstacles.
+    // The next plan sees the new Secrets, so it can run immediately unless something is blocked.
     againMs: create.length > 0 && snapshot.obstacles.length === 0 ? 0 : again(situation, now),
   };
 }
@@ -203,7 +206,7 @@ const NOTHING = {
   removeObjects: [],
 } as const;
 
-/** What new pods lack in order to start; undefined if nothing. */
+/** The prerequisite that new pods are missing; undefined if they can start. */
 function prerequisite(missingSecrets: number, configFaults: number): string | undefined {
   if (missingSecrets > 0) return 'Secrets that pods need';
   return configFaults > 0 ? 'a valid configuration' : undefined;
@@ -240,7 +243,7 @@ function contextOf(snapshot: Snapshot): Context {
       ?.resources?.requests?.storage,
     issuer,
     ipv6: snapshot.ipv6,
-    // Only the Secrets in environment variables. Programs notice by themselves when files change.
+    // Only Secrets in environment variables. Brokers reload mounted files.
     secrets: {
       [nameOf.internalSecret(cluster)]: mark(nameOf.internalSecret(cluster)),
       [nameOf.agentSecret(cluster)]: usesAgentToken(cluster) ? mark(nameOf.agentSecret(cluster)) : '',
@@ -248,7 +251,7 @@ function contextOf(snapshot: Snapshot): Context {
   };
 }
 
-/** Leaves out what would be done, so that the status and the Events of a paused cluster do not claim it. */
+/** Removes the planned actions, so that the status and Events of a paused cluster don't report them. */
 function undecided(planned: PoolPlan, { status }: BrokerCluster): PoolPlan {
   const former = status.pools?.find(({ name }) => name === planned.pool.name);
   const { scale, desired } = planned;
@@ -302,7 +305,7 @@ function notIssued(name: string, known: boolean, children: readonly KubeObject[]
   return { reason: 'CertificateNotIssued', message };
 }
 
-/** What else pods need, besides the Secrets in the spec. */
+/** Missing prerequisites of pods, other than the Secrets in the spec. */
 function missingOthers(snapshot: Snapshot): readonly Blocker[] {
   const { cluster, children, secrets, natsKeys, natsVolumes = [], issuer } = snapshot;
   const { auth, nats } = cluster.spec;
@@ -344,7 +347,7 @@ function natsSituation(
   return { servers: managed.servers, revision, pods: snapshot.natsPods, rollout };
 }
 
-/** Child objects that are neither wanted nor in use. */
+/** Child objects that are neither desired nor in use. */
 function superfluous(
   { cluster, children, pods, natsPods }: Snapshot,
   wanted: readonly Child[],
@@ -354,7 +357,7 @@ function superfluous(
   const kept = new Set(wanted.map(id));
   const mounted = new Set([
     ...[...Object.values(pods).flat(), ...natsPods].flatMap(({ configMaps }) => configMaps),
-    // Pods that are still to be created, such as the next one after an eviction.
+    // Pods that will be created later, such as the replacement after an eviction.
     ...(children as readonly SetObject[]).flatMap(({ spec }) => configMapsOf(spec?.template?.spec)),
   ]);
   return children.filter((object) => {
@@ -363,7 +366,7 @@ function superfluous(
     if (kept.has(id(object))) return false;
     if (object.kind === 'ConfigMap') return !mounted.has(object.metadata.name);
     const leftover = leftovers.find(({ pool }) => pool === object.metadata.labels?.[LABEL.pool]);
-    // A StatefulSet can also be missing among the wanted ones because a Secret is: that of NATS without its keys.
+    // A StatefulSet may be absent from the desired objects only because a Secret is missing, as with the NATS keys.
     return leftover?.empty ?? object.kind !== 'StatefulSet';
   });
 }
@@ -389,13 +392,13 @@ function again(
     (nats !== undefined &&
       (nats.rollout.state === 'waiting' || nats.pods.filter(({ ready }) => ready).length < nats.servers));
   if (!starting) return usual;
-  // Changes of pods are watched. Everything else, such as why there are none, is checked less often as time passes.
+  // Pod changes are watched. Everything else, such as why no pods are created, is polled with a backoff.
   const ready = cluster.status.conditions?.find(({ type }) => type === 'Ready');
   const waitedMs = now - (parseTime(ready?.lastTransitionTime) ?? now);
   return Math.min(usual, OBSTACLE_MS, Math.max(BUSY_MS, waitedMs / 10));
 }
 
-/** Whether the next step depends on answers of brokers, which have to be asked for. */
+/** Whether the next step depends on broker reports, which must be polled. */
 function isActive({ step, drain, rollout, pods, unsettled }: PoolPlan): boolean {
   return (
     drain !== undefined ||

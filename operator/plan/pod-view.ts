@@ -49,21 +49,21 @@ export interface PodObject extends KubeObject {
   };
 }
 
-/** What keeps a pod from working, in the words of Kubernetes. */
+/** Why a pod is failing, as Kubernetes reports it. */
 export interface PodProblem {
   /** `ImagePullBackOff`, `CrashLoopBackOff` or `Unschedulable`, for example. */
   readonly reason: string;
   readonly message: string;
 }
 
-/** A broker's answer about its drain. */
+/** The drain state that a broker reported. */
 export interface DrainAnswer {
   readonly state: 'serving' | 'draining' | 'drained';
   readonly sessions: number;
   readonly activeTasks: number;
 }
 
-/** The latest answers of a broker. */
+/** The latest reports of a broker. */
 export interface BrokerAnswers {
   readonly capacity?: Capacity | undefined;
   /** When `capacity` was received, in Unix milliseconds. */
@@ -71,24 +71,24 @@ export interface BrokerAnswers {
   readonly drain?: DrainAnswer | undefined;
   /** Why the last call failed, if it did. */
   readonly failure?: string | undefined;
-  /** Whether the broker refuses our calls, because it was started with another admin token. */
+  /** Whether the broker rejects the operator's calls, because it was started with a different admin token. */
   readonly deaf?: boolean;
 }
 
-/** A pod of a StatefulSet, for the plan. */
+/** A pod of a StatefulSet, reduced to what the plan needs. */
 export interface PodView {
   readonly name: string;
   readonly uid: string;
   readonly ordinal: number;
   readonly node: string | undefined;
   readonly ip: string | undefined;
-  /** A fingerprint of the spec that it was made from. */
+  /** A fingerprint of the spec that it was created from. */
   readonly revision: string;
   readonly createdAt: number;
   readonly ready: boolean;
   /** When `ready` last changed, in Unix milliseconds. */
   readonly since: number;
-  /** Whether its container is running, so that it may hold something. */
+  /** Whether its container is running, and so may own shards or sessions. */
   readonly running: boolean;
   readonly deleting: boolean;
   /** Whether its StatefulSet was deleted without it. */
@@ -97,17 +97,17 @@ export interface PodView {
   /** The ConfigMaps that it mounts. */
   readonly configMaps: readonly string[];
   readonly answers: BrokerAnswers;
-  /** When its node fell silent, in Unix milliseconds; undefined if it has not. */
+  /** Since when its node has been unreachable, in Unix milliseconds; undefined if it is reachable. */
   readonly nodeLostSince: number | undefined;
 }
 
-/** Reasons for waiting that are no trouble. */
+/** Waiting reasons that are part of a normal start. */
 const PATIENCE = new Set(['ContainerCreating', 'PodInitializing', '']);
 
-/** How long a pod may be without a node, in milliseconds, because volumes are created and nodes are added. */
+/** How long a pod may stay unscheduled, in milliseconds, while volumes are provisioned or nodes are added. */
 const PLACING_MS = 30_000;
 
-/** Higher exit codes stand for signals. */
+/** Exit codes from this value up mean termination by a signal. */
 const KILLED = 128;
 
 /** The reason if a container has exceeded its memory limit. */
@@ -118,7 +118,7 @@ export const UNSCHEDULABLE = 'Unschedulable';
 
 const ERROR = 'error: ';
 
-/** The view of a pod at a time; `undefined` if its name has no ordinal, so that it belongs to no StatefulSet. */
+/** The view of a pod at time `now`; `undefined` if its name has no ordinal, and so belongs to no StatefulSet. */
 export function viewPod(
   pod: PodObject,
   now: number,
@@ -166,7 +166,7 @@ function troubleOf(
   since: number,
   ageMs: number,
 ): PodProblem | undefined {
-  // A pod that is being deleted may end.
+  // A terminating pod is expected to exit.
   if (metadata.deletionTimestamp !== undefined) return undefined;
   const waiting = own?.state?.waiting;
   const ended = own?.state?.terminated ?? own?.lastState?.terminated;
@@ -183,9 +183,9 @@ function troubleOf(
 }
 
 /**
- * Why the previous run of a container ended, if the current one has not become ready yet. A program that waits for
- * something in vain reports it when it ends, and is then started to wait again. One that was killed has nothing to
- * report, unless it ran out of memory.
+ * Why the previous run of a container exited, if the current run has not become ready yet. A program that times out on
+ * a dependency reports this only when it exits, and then restarts and waits again. Termination by a signal is ignored,
+ * unless the container ran out of memory.
  */
 function relapseOf(own: ContainerStatus | undefined, since: number): PodProblem | undefined {
   const startedAt = parseTime(own?.state?.running?.startedAt);
@@ -196,12 +196,12 @@ function relapseOf(own: ContainerStatus | undefined, since: number): PodProblem 
 }
 
 /**
- * Gives the same text whether the container has just ended, waits for its restart, or runs again, as that changes
- * often.
+ * Describes a crash. The text is the same whether the container has just exited, is in back-off, or is running again,
+ * because that state changes often.
  */
 function crashOf({ exitCode = 0, reason = 'Error', message = '' }: TerminatedState): PodProblem {
   const lines = message.trim().split('\n');
-  // Our programs end with such a line. Logs come before it, and a hint for the command line after it.
+  // AgentHub prints such a line when it fails. Logs precede it, and a command-line hint follows it.
   const error = lines.findLast((line) => line.startsWith(ERROR))?.slice(ERROR.length);
   const said = inSpec(error ?? lines.slice(-3).join(' ')).slice(-500);
   return {
@@ -210,7 +210,7 @@ function crashOf({ exitCode = 0, reason = 'Error', message = '' }: TerminatedSta
   };
 }
 
-/** Brokers name the keys of their configuration. For these, the user has fields of other names. */
+/** Translates broker configuration keys in a message to the BrokerCluster fields that set them. */
 function inSpec(said: string): string {
   return said.replace(/\bnats\.(replicas|storage|sync|maxBytesPerShard)\b/g, 'spec.durability.$1');
 }

@@ -1,6 +1,6 @@
 import type { Clock } from '../std/clock.ts';
 
-/** A number that only grows. Adding takes about a nanosecond and allocates nothing. */
+/** A monotonic counter. Adding takes about a nanosecond and allocates nothing, unlike prom-client's `inc`. */
 export class Counter {
   #value = 0;
 
@@ -69,8 +69,8 @@ export class Histogram {
 }
 
 /**
- * One instrument per value of a label. After the first `bound` values, all others share the instrument `other`, so
- * that clients can't fill the memory with label values. Callers should keep the instrument instead of looking it up
+ * One instrument per value of a label. After the first `maxValues` values, all others share the instrument `other`, so
+ * that clients can't exhaust memory with label values. Callers should keep the instrument instead of looking it up
  * again.
  */
 export class Labelled<T> {
@@ -112,10 +112,10 @@ export class Labelled<T> {
   }
 }
 
-/** The label for all values beyond the bound of a {@link Labelled}. */
+/** The label value for all values beyond the limit of a {@link Labelled}. */
 export const OTHER = 'other';
 
-/** Reads closer together than this get the same answer, because so short a time says little about a rate. */
+/** Reads closer together than this return the same rate, because a shorter interval is too noisy. */
 const LEAST_MS = 100;
 
 /**
@@ -147,7 +147,7 @@ export class Rate {
     if (passed >= LEAST_MS) {
       const total = this.#total();
       const kept = Math.exp(-passed / this.#windowMs);
-      // The total may have started over, as for a shard that left and came back.
+      // The total may have been reset, as for a shard that moved away and back.
       const more = total < this.#readTotal ? total : total - this.#readTotal;
       this.#weighted = this.#weighted * kept + (more / passed) * 1000 * (1 - kept);
       this.#weight = this.#weight * kept + (1 - kept);

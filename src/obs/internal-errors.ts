@@ -8,12 +8,12 @@ import type { Refusal } from '../wire/gen/agenthub/v1/session_pb.ts';
 import * as status from '../wire/native/status.ts';
 
 /**
- * The minimum time between two log lines about the same fault, in milliseconds. A fault that occurs with every task
+ * The minimum interval between log lines about the same error, in milliseconds. An error that occurs for every task
  * must not fill the disk.
  */
 const AGAIN_MS = 60_000;
 
-/** Carries the `internal` errors that are sent to clients, who can't see where they came from. */
+/** Carries the `internal` errors that are sent to clients, which don't get the stack trace. */
 const faults = channel('agenthub.faults');
 
 /** The gRPC status for `error`. Internal errors are also logged, see {@link logInternalErrors}. */
@@ -27,8 +27,8 @@ export function refusalOf(index: number, error: HubError): Refusal {
 }
 
 /**
- * Logs the internal errors of all brokers in this process, with their stacks, but only once a minute for each place in
- * the code. Returns a function that stops this.
+ * Logs the internal errors of all brokers in this process with their stack traces, at most once a minute per throw
+ * site. Returns a function that stops logging.
  */
 export function logInternalErrors(clock: Clock, logger: Logger): () => void {
   const written = new Map<string, number>();
@@ -49,7 +49,7 @@ function noted(error: HubError): HubError {
   return error;
 }
 
-/** The place where the error was thrown: the first line of the stack that refers to code. */
+/** The first frame of the error's stack trace. */
 function placeOf(error: HubError): string {
   const { stack = '' } = error.cause instanceof Error ? error.cause : error;
   return /\n +at .*/.exec(stack)?.[0] ?? '';

@@ -7,18 +7,17 @@ export interface Memory {
 }
 
 /**
- * Estimates how much memory a process really needs.
+ * Estimates the memory that a process is actually using.
  *
- * Its resident memory is no measure, because allocators keep most of what is freed: after a flood of tasks, a process
- * stays as large as it was, and a broker that went by that would refuse tasks forever. What V8 accounts for does
- * shrink again. The rest is assumed to be what it was when the process was largest, and to grow only when the process
- * exceeds that size.
+ * Resident memory overstates it, because allocators keep most freed memory: after a burst of tasks the RSS stays high,
+ * and a broker that relied on it would refuse tasks forever. The memory that V8 accounts for does shrink. The remainder
+ * is assumed to be what it was at the peak RSS, and to grow only when the RSS exceeds that peak.
  */
 export class MemoryInUse {
   private largest = 0;
   private beside = Infinity;
 
-  /** Returns the bytes in use. Call this often, so that it does not miss how large the process gets. */
+  /** Returns the bytes in use. Call this often enough to observe the peak RSS. */
   note({ rss, heapTotal, external }: Memory): number {
     const accounted = heapTotal + external;
     const grown = Math.max(0, rss - this.largest);

@@ -1,6 +1,6 @@
 /**
- * Merges several expositions into one. Each sample gets an additional first label that says where it came from. The
- * samples of a metric stay together, as https://prometheus.io/docs/instrumenting/exposition_formats/ requires.
+ * Merges several `/metrics` responses into one. Each sample gets an additional first label that identifies its source.
+ * The samples of a metric stay together, as https://prometheus.io/docs/instrumenting/exposition_formats/ requires.
  */
 export function labelled(label: string, parts: Iterable<readonly [value: string, text: string]>): string {
   const families = new Map<string, Family>();

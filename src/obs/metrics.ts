@@ -2,7 +2,7 @@ import type { Clock } from '../std/clock.ts';
 import { Counter, Histogram, Labelled, Rate } from './instruments.ts';
 import { BATCH_BOUNDS, LATENCY_BOUNDS } from './metric-definitions.ts';
 
-/** Maximum number of values for labels that come from our own code; a guard against mistakes there. */
+/** The maximum number of values of labels that come from our own code; a guard against bugs. */
 const REASONS = 100;
 
 /** Default number of namespaces with metrics of their own. */
@@ -11,7 +11,7 @@ const NAMESPACES = 100;
 /** Options of {@link Metrics}. */
 export interface MetricsOptions {
   readonly clock: Clock;
-  /** How many task types get metrics of their own; further ones count as `other`. */
+  /** How many task types get metrics of their own; additional ones count as `other`. */
   readonly taskTypes: number;
   /** The same for namespaces. Default: 100. */
   readonly namespaces?: number;
@@ -39,7 +39,7 @@ export class NamespaceMetrics {
   readonly accepted = new Counter();
   /** Tasks and copies written to its sessions. */
   readonly delivered = new Counter();
-  /** Refusals because of its own limits. */
+  /** Refusals because of the namespace's limits. */
   readonly refused = {
     agents: new Counter(),
     sessions: new Counter(),
@@ -58,7 +58,7 @@ export interface Rates {
 }
 
 /**
- * Everything that the broker measures; `table.ts` says what each metric means.
+ * The instruments of a broker; `definitions/events.ts` describes each metric.
  *
  * The instruments are public fields, and the hot path calls `add` and `observe` on them, which allocates nothing. All
  * instruments together were measured to take 75 ns per task. Latencies are in seconds.
@@ -79,9 +79,9 @@ export class Metrics {
   readonly limits = new Labelled(REASONS, () => new Counter());
   /** Connections that ended because of their clients, by reason: `protocol`, `tls`. */
   readonly connectionsBroken = new Labelled(REASONS, () => new Counter());
-  /** Changed certificates, by result: `reloaded`, `refused`. */
+  /** Certificate changes, by result: `reloaded`, `refused`. */
   readonly tlsReloads = new Labelled(REASONS, () => new Counter());
-  /** Other files that have changed, by the same results. */
+  /** Changes of other watched files, by result: `reloaded`, `refused`. */
   readonly fileReloads = new Labelled(REASONS, () => new Counter());
   /** By reason. */
   readonly dead = new Labelled(REASONS, () => new Counter());

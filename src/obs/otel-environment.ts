@@ -1,16 +1,16 @@
 import type { Environment } from '../std/broker-address.ts';
 
-/** Which traces a broker keeps. */
+/** Which traces a broker samples. */
 export interface Sampling {
-  /** The share of traces to keep, from 0 to 1. */
+  /** The fraction of traces to sample, from 0 to 1. */
   readonly ratio: number;
   /** Whether the decision of a parent span wins, so that `ratio` applies only to traces that begin at the broker. */
   readonly parentBased: boolean;
 }
 
-/** Where a broker exports spans, and which. */
+/** The sampling and export settings of a broker. */
 export interface TracingSettings extends Sampling {
-  /** Host and port, or a URL; without a path `/v1/traces` is meant. */
+  /** Host and port, or a URL. The default path is `/v1/traces`. */
   readonly endpoint: string;
 }
 

@@ -25,7 +25,7 @@ import type { TraceContext } from '../wire/native/trace-context.ts';
 import type { Sampling, TracingSettings } from './otel-environment.ts';
 import type { Span, Spans, SpanStart } from './spans.ts';
 
-/** Where spans are sent, and which. */
+/** Options of {@link OtlpSpans}. */
 export interface OtlpOptions extends TracingSettings {
   /** Attributes that describe the broker. `OTEL_RESOURCE_ATTRIBUTES` and `OTEL_SERVICE_NAME` override them. */
   readonly resource: Readonly<Record<string, string>>;
@@ -34,14 +34,14 @@ export interface OtlpOptions extends TracingSettings {
   readonly logger: Logger;
 }
 
-/** The ports of OTLP over gRPC, which this exporter does not speak, and over HTTP. */
+/** The standard ports of OTLP over gRPC, which this exporter does not support, and of OTLP over HTTP. */
 const GRPC_PORT = '4317';
 const HTTP_PORT = '4318';
 const EXPORT_MS = 1000;
 const QUEUED = 16_384;
-/** How long the last spans may take when the broker stops, in milliseconds. */
+/** The timeout for flushing spans at shutdown, in milliseconds. */
 const CLOSE_MS = 2000;
-/** Pause between warnings about an unreachable collector. */
+/** The minimum interval between warnings about failed exports, in milliseconds. */
 const COMPLAIN_MS = 60_000;
 const KINDS = { internal: SpanKind.INTERNAL, server: SpanKind.SERVER, producer: SpanKind.PRODUCER };
 
@@ -98,7 +98,7 @@ export class OtlpSpans implements Spans {
     };
   }
 
-  /** Sends the remaining spans, if the collector takes them soon. Never rejects. */
+  /** Flushes the remaining spans, with a timeout. Never rejects. */
   close(): Promise<void> {
     return new Promise((resolve) => {
       const late = this.clock.after(CLOSE_MS, resolve);
@@ -111,7 +111,7 @@ export class OtlpSpans implements Spans {
   }
 }
 
-/** Logs failed exports, but not each of them. */
+/** Logs failed exports, with a rate limit. */
 class Complaining implements SpanExporter {
   private readonly inner: SpanExporter;
   private readonly url: string;
@@ -149,15 +149,15 @@ class Complaining implements SpanExporter {
   }
 }
 
-/** What `OTEL_RESOURCE_ATTRIBUTES` and `OTEL_SERVICE_NAME` say. The library leaves white space around the latter. */
+/** The attributes from `OTEL_RESOURCE_ATTRIBUTES` and `OTEL_SERVICE_NAME`. The library does not trim the latter. */
 function attributesFromEnv(): Readonly<Record<string, string>> {
   const { attributes } = detectResources({ detectors: [envDetector] });
   return Object.fromEntries(Object.entries(attributes).map(([key, value]) => [key, String(value).trim()]));
 }
 
 /**
- * With a parent-based sampler, `keeps` has applied the ratio before a root span starts, which saves creating the spans
- * that are dropped. The other samplers need the trace id, so that all spans of a trace get the same decision.
+ * With a parent-based sampler, `sampleRoot` has applied the ratio before a root span starts, which avoids creating
+ * spans that are dropped. The other samplers need the trace id, so that all spans of a trace get the same decision.
  */
 function samplerOf({ ratio, parentBased }: Sampling): Sampler {
   const allOrNone = ratio > 0 ? new AlwaysOnSampler() : new AlwaysOffSampler();

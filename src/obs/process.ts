@@ -7,20 +7,20 @@ import { Histogram, Rate } from './instruments.ts';
 import { type Memory, MemoryInUse } from './memory-in-use.ts';
 import { PAUSE_BOUNDS } from './metric-definitions.ts';
 
-/** How late timers fired, in seconds. */
+/** Event loop delay, in seconds. */
 export interface Delay {
   readonly median: number;
   readonly p99: number;
   readonly max: number;
 }
 
-/** Counters of the delays of timers. */
+/** Cumulative event loop delay. */
 export interface DelayTotals {
   readonly count: number;
   readonly sum: number;
 }
 
-/** What the broker reports of the process it runs in. */
+/** The process metrics that the broker reports. */
 export interface ProcessProbe {
   /** Start of the process, in seconds since the Unix epoch. */
   readonly startedAtSeconds: number;
@@ -115,14 +115,14 @@ export class NodeProcess implements ProcessProbe {
     return process.memoryUsage();
   }
 
-  /** Bytes in use, which may be less than are resident; see `memory-in-use.ts`. */
+  /** Bytes in use, which may be below the RSS; see {@link MemoryInUse}. */
   memoryInUse(): number {
     return this.#inUse.note(this.memory());
   }
 
   /**
-   * Collects garbage. V8 does this itself only while something is allocated. But a broker that refuses all work
-   * because its memory is full allocates nothing, and would never find out that most of it is garbage.
+   * Forces a garbage collection. V8 collects only on allocation. A broker that refuses all work because its memory is
+   * full allocates nothing, and would never notice that most of that memory is garbage.
    */
   collect(): void {
     if (this.#gc === undefined) {

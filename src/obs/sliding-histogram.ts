@@ -16,7 +16,7 @@ const WINDOW_MS = 60_000;
 interface Sample {
   readonly at: number;
   readonly counts: Float64Array;
-  /** The largest value since the sample before. */
+  /** The largest value since the previous sample. */
   readonly peak: number;
 }
 
@@ -36,7 +36,7 @@ class SlidingHistogram {
   }
 
   note(now: number): void {
-    // The clock was set back. These would stay until it has caught up.
+    // If the clock was set back, these samples would not expire until it had caught up.
     if ((this.samples.at(-1)?.at ?? now) > now) this.samples = [];
     this.samples.push({ at: now, counts: this.cumulative(), peak: this.latestPeak() });
     this.peak = 0;
@@ -63,8 +63,8 @@ class SlidingHistogram {
   }
 
   /**
-   * Like `histogram_quantile` of Prometheus, this assumes that values are spread evenly within their bucket, but none is
-   * above `max`.
+   * Estimates a quantile like `histogram_quantile` in Prometheus, by linear interpolation in its bucket, capped at
+   * `max`.
    */
   private quantile(counts: Float64Array, share: number, max: number): number {
     const total = counts.at(-1) ?? 0;
@@ -78,7 +78,7 @@ class SlidingHistogram {
   }
 }
 
-/** Latencies of about the last minute. Call {@link note} every few seconds. */
+/** Latencies of about the last minute. Call {@link snapshot} every few seconds. */
 export class RecentLatencies {
   private readonly clock: Clock;
   private readonly recent: {
@@ -114,7 +114,7 @@ export class RecentLatencies {
     };
   }
 
-  /** Takes a snapshot. */
+  /** Advances the window. */
   note(): void {
     const now = this.clock.now();
     for (const recent of Object.values(this.recent)) recent.note(now);

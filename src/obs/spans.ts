@@ -7,7 +7,7 @@ export type SpanKind = 'internal' | 'server' | 'producer';
 export interface SpanStart {
   readonly name: string;
   readonly kind: SpanKind;
-  /** The parent span. Without one, a new trace begins; ask {@link Spans.keeps} first. */
+  /** The parent span. Without one, a new trace begins; call {@link Spans.sampleRoot} first. */
   readonly parent: TraceContext | undefined;
   /** Unix milliseconds. */
   readonly startMs: number;
@@ -22,7 +22,7 @@ export interface Span {
   end(endMs: number, error?: string): void;
 }
 
-/** Where spans go. */
+/** Creates and exports spans. */
 export interface Spans {
   /** Whether to start a span for a trace that begins here. The sampler may still drop that span. */
   keeps(): boolean;

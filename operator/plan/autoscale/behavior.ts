@@ -16,14 +16,11 @@ interface Past extends Moment {
 type Changes = NonNullable<ScalingStatus['changes']>;
 type Recommendations = NonNullable<ScalingStatus['recommendations']>;
 
-/** How many changes to keep for people, even if no policy needs them. */
+/** The number of recent changes that the status shows even if no policy needs them. */
 const KEPT_CHANGES = 10;
 const MAX_KEPT = 100;
 
-/**
- * What was remembered, without entries from the future. A clock that was ahead has written them, and until that time
- * has come, they would keep the number of brokers from changing.
- */
+/** Removes history entries that a fast clock has dated in the future. They would block scaling until that time. */
 export function dropFutureEntries(
   history: ScalingStatus | undefined,
   now: number,
@@ -35,15 +32,14 @@ export function dropFutureEntries(
 }
 
 /**
- * Applies the stabilization windows: the result is not below the highest number needed within the window for scaling
- * down, nor above the lowest one within the window for scaling up. A number counts as needed until the next one is
- * recorded.
+ * Applies the stabilization windows: the result is not below the highest recommendation in the scale-down window, nor
+ * above the lowest one in the scale-up window. A recommendation holds until the next one is recorded.
  */
 export function stabilized(recommended: number, { now, spec, current, history }: Past): number {
   let up = recommended;
   let down = recommended;
   const asked: Recommendations = history?.recommendations ?? [];
-  // Without recorded numbers, the current one counts as needed.
+  // Without a history, the current replica count serves as the last recommendation.
   if (asked.length === 0 && spec.scaleDown.stabilizationWindowSeconds > 0) down = Math.max(down, current);
   asked.forEach(({ replicas }, index) => {
     const until = parseTime(asked[index + 1]?.time) ?? now;
@@ -56,7 +52,7 @@ export function stabilized(recommended: number, { now, spec, current, history }:
   return replicas;
 }
 
-/** The number that the policies allow now, and the policy that decided. */
+/** Applies the rate-limiting policies. Returns the allowed replica count and the policy that limited it. */
 export function limited(
   wished: number,
   { now, spec, current, history }: Past,
@@ -91,7 +87,10 @@ export function limited(
   return { replicas, policy: chosen.policy };
 }
 
-/** What to remember. Returns `history` itself if there is no new need, no change, and no first load figures. */
+/**
+ * The history after a decision. Returns `history` itself, which saves a status write, unless the recommendation or the
+ * replica count changed, or the first metrics arrived.
+ */
 export function updateHistory(
   history: ScalingStatus | undefined,
   decision: Moment & {
@@ -131,7 +130,7 @@ export function updateHistory(
   };
 }
 
-/** The first entry is the number before the first change. */
+/** Starts an empty history with the replica count before the first change. */
 function seed(before: Recommendations, current: number, recommended: number, time: string): Recommendations {
   return before.length === 0 && current !== recommended ? [{ time, replicas: current }] : [];
 }

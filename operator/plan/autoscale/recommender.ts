@@ -5,19 +5,19 @@ import { busiest, worst } from './shard-balance.ts';
 import { dropFutureEntries, limited, updateHistory, stabilized } from './behavior.ts';
 import { amount } from '../format.ts';
 
-/** What is known about the load of a broker. */
+/** The last known load of a broker. */
 export interface BrokerLoad {
   readonly pod: string;
   readonly ready: boolean;
-  /** When it became ready, in Unix milliseconds; undefined: long ago. */
+  /** When it became ready, in Unix milliseconds. Undefined counts as long ago. */
   readonly readySince?: number | undefined;
-  /** Its latest answer, if any. */
+  /** Its latest `/capacity` report, if any. */
   readonly document?: Capacity | undefined;
-  /** When that answer was received, in Unix milliseconds of the same clock as `now`. */
+  /** When that report was received, in Unix milliseconds on the same clock as `now`. */
   readonly receivedAt?: number | undefined;
 }
 
-/** Everything that the number of brokers of a pool depends on. */
+/** The input of {@link decideScale} for one pool. */
 export interface ScaleInput {
   /** Unix ms. */
   readonly now: number;
@@ -26,20 +26,20 @@ export interface ScaleInput {
     readonly minReplicas: number;
     readonly maxReplicas: number;
     readonly shards: number;
-    /** Members of the cluster in each pod, which share its shards. Default: 1. */
+    /** Broker processes per pod; each is a cluster member with its own shards. Default: 1. */
     readonly workers?: number;
     /** The CPU request of each broker, in cores. */
     readonly cpuCores: number;
   };
-  /** The number that was last decided. */
+  /** The replica count of the previous decision. */
   readonly current: number;
-  /** Those first that would be kept longest. */
+  /** In ordinal order, so the last one is removed first. */
   readonly brokers: readonly BrokerLoad[];
-  /** What was remembered about earlier decisions. */
+  /** Earlier decisions, from the status. */
   readonly history: ScalingStatus | undefined;
 }
 
-/** A target, the current value, and the brokers that it needs. */
+/** A scaling metric: its current value, its target, and the replica count that it needs. */
 export interface Metric {
   readonly name: 'tasksPerSecond' | 'agents' | 'cpu' | 'memory';
   readonly current: string;
@@ -47,7 +47,7 @@ export interface Metric {
   readonly replicas: number;
 }
 
-/** A shard with more load than a broker should have. */
+/** A shard whose load alone exceeds the target of a broker. */
 export interface HotShard {
   readonly shard: number;
   readonly tasksPerSecond: number;
@@ -55,34 +55,34 @@ export interface HotShard {
   readonly mailbox?: Capacity['shards'][number]['busiestMailbox'];
 }
 
-/** What kept the number from being the one that the load needs. */
+/** What kept the replica count from matching the load. */
 export type Limit = 'nothing' | 'bounds' | 'shards' | 'stale' | 'backlog' | 'window' | 'rate' | 'unknown';
 
 /** The desired number of brokers, with the reason. */
 export interface ScaleDecision {
   readonly replicas: number;
-  /** The number that the load alone needs, within the bounds. */
+  /** The replica count that the load alone needs, within the bounds. */
   readonly recommended: number;
   readonly limit: Limit;
-  /** One sentence, for people. */
+  /** A human-readable explanation. */
   readonly reason: string;
   readonly metrics: readonly Metric[];
   readonly hot: readonly HotShard[];
   /** Ready brokers that have not reported their load for too long. */
   readonly stale: readonly string[];
-  /** What to remember: the same object as before if nothing was decided. */
+  /** The history for the status; the same object as before if nothing changed. */
   readonly history: ScalingStatus;
 }
 
-/** An answer older than this many intervals does not count. */
+/** A capacity report is stale after this many autoscaling intervals. */
 const STALE_INTERVALS = 3;
 /** How long a broker warms up after it has become ready, in milliseconds. Its CPU usage does not count until then. */
 const WARM_UP_MS = 60_000;
-/** The share of the high-water mark that the backlog may reach when there are fewer brokers. */
+/** The fraction of the memory high-water mark that the backlog may reach after a scale-down. */
 const BACKLOG_SHARE = 0.9;
 
 /**
- * Decides how many brokers a pool should have. Calculates with shards, and otherwise follows the
+ * Decides how many brokers a pool should have. Throughput and backlog are calculated per shard; the rest follows the
  * HorizontalPodAutoscaler
  * (https://kubernetes.io/docs/concepts/workloads/autoscaling/horizontal-pod-autoscale/#algorithm-details).
  */
@@ -161,21 +161,21 @@ export function decideScale(input: ScaleInput): ScaleDecision {
   return finish({ ...done, replicas, limit: bound, reason: `${way}: ${why}${capped}` });
 }
 
-/** The answers of the brokers, evaluated. */
+/** The load of a pool, aggregated from the capacity reports of its brokers. */
 interface View {
   readonly documents: readonly Capacity[];
-  /** Answers of brokers that have warmed up. */
+  /** Reports of brokers that have warmed up. */
   readonly warm: readonly Capacity[];
   readonly stale: readonly string[];
   /** The number of brokers that should exist. */
   readonly expected: number;
-  /** How many of them have no recent answer, because they are not ready, silent, or not created yet. */
+  /** How many of them have no recent report, because they are not ready, unreachable, or not created yet. */
   readonly missing: number;
   /** Tasks per second of each reported shard, by its position in the pool. */
   readonly shards: ReadonlyMap<number, number>;
   /** The owner of each shard, by the same position; '' if unknown. */
   readonly owners: readonly string[];
-  /** Ids of all members, those of brokers first that would be kept longest. */
+  /** Ids of all members, in the order of {@link ScaleInput.brokers}. */
   readonly ids: readonly string[];
   readonly bytes: readonly number[];
   readonly hot: readonly HotShard[];
@@ -190,7 +190,7 @@ function look({ now, spec, pool, current, brokers }: ScaleInput): View {
   const documents = told.map(({ document }) => document!);
   const warm = told.filter(({ readySince = 0 }) => now - readySince >= WARM_UP_MS);
   const stale = brokers
-    // A broker that has just become ready has time to answer.
+    // A broker that has just become ready gets time for its first report.
     .filter((broker) => broker.ready && !fresh(broker) && (broker.readySince ?? 0) < now - staleMs)
     .map(({ pod }) => pod);
   const places = placesOf(documents, pool.shards);
@@ -234,8 +234,8 @@ function look({ now, spec, pool, current, brokers }: ScaleInput): View {
 }
 
 /**
- * The positions of the reported shards within their pool. The shards of further pools are numbered after those of the
- * first.
+ * Maps each reported shard number to its position in the pool. The shards of additional pools are numbered after those
+ * of the default pool.
  */
 function placesOf(documents: readonly Capacity[], count: number): ReadonlyMap<number, number> {
   const told = new Set(documents.flatMap(({ shards }) => shards.map(({ shard }) => shard)));
@@ -289,8 +289,8 @@ function measure(input: ScaleInput, view: View): readonly Metric[] {
 }
 
 /**
- * The number of brokers for a sum of loads. Silent brokers count as idle when scaling up, and as full when scaling
- * down.
+ * The replica count for a metric that adds up across brokers. Brokers without a report count as idle when scaling up,
+ * and as being at the target when scaling down.
  */
 function additive(
   total: number,
@@ -306,13 +306,13 @@ function additive(
   const pessimistic = assumed / ((known + missing) * target);
   if (Math.abs(1 - pessimistic) <= tolerance || ratio < 1 !== pessimistic < 1) return current;
   const replicas = Math.max(1, Math.ceil(assumed / target));
-  // Brokers that are being removed still answer. A low load per broker must not add any.
+  // Brokers that are being removed still report. A low average load must not cause a scale-up.
   return pessimistic < 1 ? Math.min(current, replicas) : Math.max(current, replicas);
 }
 
 /**
- * The fewest brokers with which the busiest one stays within the target. For a hot shard, which is too much even for a
- * broker of its own, it is enough if no other hot one is beside it.
+ * The smallest replica count at which the busiest broker stays within the target. A hot shard exceeds the target on any
+ * broker, so it only requires that its broker has no second hot shard.
  */
 function shardMetric({ spec, pool, current }: ScaleInput, view: View): Metric {
   const target = spec.targets.tasksPerSecond;
@@ -328,7 +328,7 @@ function shardMetric({ spec, pool, current }: ScaleInput, view: View): Metric {
   if (now > target * (1 + tolerance)) {
     while (replicas < mostBrokers(pool) && carried(replicas, 0) > target) replicas++;
   } else if (now < target * (1 - tolerance)) {
-    // The owners of shards that nobody has reported count as full.
+    // Assume that the owners of unreported shards are at the target.
     const each = untold === 0 ? 0 : Math.min(target, (Math.max(1, view.missing) * workers * target) / untold);
     while (replicas > 1 && carried(replicas - 1, each) <= target) replicas--;
   }
@@ -336,8 +336,8 @@ function shardMetric({ spec, pool, current }: ScaleInput, view: View): Metric {
 }
 
 /**
- * The fewest brokers, from `wished` up, that can hold the queued tasks, however these are spread. Their memory would
- * also be within the target; otherwise a broker would be added again soon after one was removed.
+ * The smallest replica count, from `desired` up, whose memory holds the backlog under any shard assignment. It also
+ * keeps memory within its target; otherwise a scale-up would soon follow the scale-down.
  */
 function fit(
   { spec, pool }: ScaleInput,
@@ -346,7 +346,7 @@ function fit(
   { documents, bytes }: View,
 ): number {
   const { workers = 1 } = pool;
-  // The limits of a single member, because the workers of a pod don't share memory.
+  // Per member, because the processes of a pod don't share memory.
   const highWater = Math.min(...documents.map(({ memoryHighWater }) => memoryHighWater / workers));
   const { memoryPercent } = spec.targets;
   const most = highWater * Math.min(BACKLOG_SHARE, memoryPercent > 0 ? memoryPercent / 100 : Infinity);
@@ -364,7 +364,7 @@ function fit(
   return brokers;
 }
 
-/** The memory that a member needs for its tasks, including room for its share of another one's, should that die. */
+/** The memory that a member needs for its tasks, including headroom for its share of a failed member's tasks. */
 function withRoom(held: number, members: number): number {
   return members > 1 ? held + held / (members - 1) : held;
 }
@@ -387,12 +387,12 @@ function boundReason(pool: ScaleInput['pool']): string {
     : `there are only ${shards} shards for ${workers} workers each`;
 }
 
-/** The most brokers with at least one shard for each worker. */
+/** The largest replica count that leaves at least one shard for each process. */
 function mostBrokers({ shards, workers = 1 }: ScaleInput['pool']): number {
   return Math.max(1, Math.floor(shards / workers));
 }
 
-/** The id of a worker in these calculations. A broker with a single process is its own first worker. */
+/** The member id of a broker process. The first process has the id of its broker. */
 function memberOf(broker: string, worker = 1): string {
   return worker === 1 ? broker : `${broker}/${worker}`;
 }

@@ -6,16 +6,15 @@ export interface Spread {
   readonly loads: readonly number[];
   /** The broker that owns each shard; '' if unknown. */
   readonly owners: readonly string[];
-  /** The ids of all brokers, those first that would be kept longest. */
+  /** The ids of all brokers. The last one is removed first. */
   readonly brokers: readonly string[];
 }
 
 /**
- * The load of the busiest broker if there were `count` of them. {@link assign} would spread the shards, which looks at
- * their number, not at their load, and moves as few as possible.
+ * The load of the busiest broker if there were `count` brokers. Simulates {@link assign}, which balances the number of
+ * shards rather than their load, and moves as few as possible.
  *
- * A shard above `most` is too much for any broker. It does not count, unless its broker has another one like that,
- * which could move.
+ * A shard above `max` overloads any broker. It is ignored unless its broker has a second such shard, which could move.
  */
 export function busiest({ loads, owners, brokers }: Spread, count: number, most = Infinity): number {
   if (count <= 0) return Infinity;
@@ -39,7 +38,7 @@ export function busiest({ loads, owners, brokers }: Spread, count: number, most 
   return Math.max(0, ...carried.values());
 }
 
-/** The highest possible load of one of `count` brokers, however the shards are spread, if their numbers are even. */
+/** The highest possible load of one of `count` brokers, under any assignment that balances the number of shards. */
 export function worst(loads: readonly number[], count: number): number {
   if (count <= 0) return Infinity;
   const most = Math.ceil(loads.length / count);

@@ -1,20 +1,22 @@
 /** Public keys of the users of managed NATS, which also show the progress of a rotation. */
 export interface NatsKeys {
-  /** The key with which brokers have to log in. */
+  /** The key with which brokers must authenticate. */
   readonly current: string;
-  /** The next key, which the servers are learning. */
+  /** The next key, which is being rolled out to the servers. */
   readonly next?: string | undefined;
   /** The previous key, which the servers still accept. */
   readonly former?: string | undefined;
-  /** The value of the annotation for which the last rotation was made. */
+  /** The annotation value that triggered the last rotation. */
   readonly rotation: string;
   /** The key of administrators, in the system account. */
   readonly system: string;
 }
 
 /**
- * The next step of a rotation of the brokers' credential. begin: generate a new one, and let the servers accept it;
- * promote: give it to the brokers, which take it without a restart; finish: let the servers forget the old one.
+ * A step in the rotation of the brokers' credential.
+ * - `begin`: generate a new credential and add it to the servers.
+ * - `promote`: give it to the brokers, which reload it without a restart.
+ * - `finish`: remove the old credential from the servers.
  */
 export type RotationStep = 'begin' | 'promote' | 'finish';
 

@@ -1,4 +1,4 @@
-/** What a NATS user may do, as in the configuration of the server. */
+/** The permissions of a NATS user, as in the server configuration. */
 export interface NatsPermissions {
   readonly publish: readonly string[];
   readonly subscribe: readonly string[];
@@ -8,12 +8,11 @@ export interface NatsPermissions {
 const STREAM_CALLS = ['STREAM.INFO', 'STREAM.CREATE', 'STREAM.UPDATE', 'STREAM.PURGE', 'STREAM.MSG.GET'];
 
 /**
- * All permissions that the brokers of a cluster need in NATS, and no more: for its subjects, streams, bucket and
- * inboxes.
+ * The minimal NATS permissions that the brokers of a cluster need for their subjects, streams, bucket and inboxes.
  *
  * @param prefix `nats.streamPrefix`
- * @param shards the number of shards in all pools. Without it, the permissions cover every stream, which is fine in an
- * account without others. NATS has no pattern for names with a common prefix.
+ * @param shards the number of shards in all pools. Without it, the permissions cover every stream, which is safe in a
+ * dedicated account. NATS has no wildcard for stream names with a common prefix.
  */
 export function natsPermissions(prefix: string, shards?: number): NatsPermissions {
   const log =
@@ -26,14 +25,14 @@ export function natsPermissions(prefix: string, shards?: number): NatsPermission
       `${prefix}.o.*`,
       `${prefix}.b.>`,
       `$KV.${prefix}-cluster.>`,
-      // The storage limits of the account, and how much it uses.
+      // The storage limits and usage of the account.
       '$JS.API.INFO',
       ...streams.flatMap((stream) => [
         ...STREAM_CALLS.map((call) => `$JS.API.${call}.${stream}`),
         `$JS.API.CONSUMER.CREATE.${stream}`,
         `$JS.API.CONSUMER.CREATE.${stream}.>`,
         `$JS.API.CONSUMER.DELETE.${stream}.*`,
-        // Answers to flow control requests.
+        // Replies to flow control requests.
         `$JS.FC.${stream}.>`,
       ]),
     ],

@@ -10,12 +10,12 @@ export interface Rotation {
   readonly waits: string | undefined;
 }
 
-/** What this depends on. */
+/** The input of {@link planNatsRotation}. */
 export interface RotationInput {
   readonly keys: NatsKeys | undefined;
-  /** The value of the annotation. A change asks for a rotation. */
+  /** The value of the rotation annotation. A change requests a rotation. */
   readonly wish: string | undefined;
-  /** The state of the servers' update to a configuration with these keys. */
+  /** The rollout of a server configuration with these keys. */
   readonly servers: {
     readonly rollout: Rollout;
     readonly pods: readonly PodView[];

@@ -10,8 +10,8 @@ import { counted } from '../format.ts';
 export const NATS_VOLUME = 'data';
 
 /**
- * Reports volumes of a deleted cluster that had another number of servers. A NATS cluster deletes what a single server
- * has stored, and the other way round some may be missing.
+ * Blocks the reuse of a deleted cluster's volumes with a different number of servers. A NATS cluster deletes the data
+ * of a standalone server, and a standalone server may lack some data of a cluster.
  */
 export function otherServers(
   cluster: BrokerCluster,
@@ -19,7 +19,7 @@ export function otherServers(
   volumes: readonly VolumeView[],
 ): readonly Blocker[] {
   const { servers = 0 } = cluster.spec.nats.managed ?? {};
-  // Of an even number, one is missing, which the others can replace.
+  // Server counts are odd, so an even count means one missing volume, which the others can rebuild.
   const former = volumes.length + (volumes.length % 2 === 0 ? 1 : 0);
   if (volumes.length === 0 || former === servers || hasServers(cluster, children)) return [];
   const { name } = cluster.metadata;
@@ -36,12 +36,14 @@ function hasServers(cluster: BrokerCluster, children: readonly KubeObject[]): bo
   );
 }
 
-/** How much every managed NATS server can store, in bytes: less than in the spec until all volumes have grown. */
+/**
+ * The volume size that all managed NATS servers have, in bytes. It is below the spec until all volumes are expanded.
+ */
 export function natsDisk({ spec }: BrokerCluster, volumes: readonly VolumeView[]): number {
   return Math.min(sizeOf(spec), ...volumes.map(({ capacity }) => capacity));
 }
 
-/** The claims that request less than the spec says. */
+/** The claims that request less than the size in the spec. */
 export function smallClaims({ spec }: BrokerCluster, volumes: readonly VolumeView[]): readonly string[] {
   return volumes.filter(({ requested }) => requested < sizeOf(spec)).map(({ claim }) => claim);
 }

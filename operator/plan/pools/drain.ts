@@ -24,31 +24,31 @@ export interface DrainInput {
 
 /** The next step for a broker that is to be removed. */
 export type DrainStep =
-  /** Do nothing for now. */
+  /** Do nothing yet. */
   | {
       readonly step: 'wait';
       readonly reason: string;
       readonly held: boolean;
       readonly drain?: DrainingStatus;
     }
-  /** Ask it, perhaps again, to hand over everything. */
+  /** Ask the broker to drain, or repeat that request. */
   | { readonly step: 'evacuate'; readonly reason: string; readonly drain: DrainingStatus }
-  /** Remove it. */
+  /** Remove the broker. */
   | { readonly step: 'remove'; readonly reason: string };
 
-/** A node that has been silent for this long, in milliseconds, is given up. */
+/** A node counts as lost after it has been unreachable for this long, in milliseconds. */
 const NODE_LOST_MS = 60_000;
 
-/** Whether the pod's node has been silent for so long that the pod can be deleted without it. */
+/** Whether the pod's node has been unreachable long enough to force-delete the pod. */
 export function isLost({ nodeLostSince }: PodView, now: number): boolean {
   return nodeLostSince !== undefined && now - nodeLostSince > NODE_LOST_MS;
 }
 
 /**
- * Decides the next step for a broker that is to be removed, with the reason. It is emptied first if another broker can
- * take over, and it is able to hand over.
+ * Decides the next step for a broker that is to be removed. The broker is drained first, if it can be and another
+ * broker can take over.
  *
- * Called again and again with the latest state. `drain` is what the previous call said to keep.
+ * Called on every reconcile. `input.drain` is the drain status that the previous call returned.
  */
 export function planDrain(input: DrainInput): DrainStep {
   const { now, victim, pods, cause, desired } = input;
@@ -113,7 +113,9 @@ export function planDrain(input: DrainInput): DrainStep {
   return { step: 'wait', held: false, reason: `${victim.name} is handing over: ${left}`, drain: kept };
 }
 
-/** Whether a pod waits for room on a node, which the removal makes. Until then, one broker fewer is enough. */
+/**
+ * Whether an unschedulable pod is waiting for the room that this removal frees. One ready broker fewer is then enough.
+ */
 function getsItsPlace({ trouble }: PodView, others: readonly PodView[], { desired }: DrainInput): boolean {
   const ready = others.filter((pod) => pod.ready).length;
   return trouble?.reason === UNSCHEDULABLE && ready >= Math.max(1, desired - 1);
@@ -129,13 +131,13 @@ function begun({ victim, cause, now, deadlineSeconds }: DrainInput): DrainingSta
   };
 }
 
-/** The drain in progress. Its deadline follows the spec, and it begins anew if the clock was set back. */
+/** Updates a drain in progress: its deadline follows the spec, and it restarts if the clock was set back. */
 function continued(drain: DrainingStatus, { now, deadlineSeconds }: DrainInput): DrainingStatus {
   const since = Math.min(parseTime(drain.since) ?? now, now);
   return { ...drain, since: formatTime(since), deadline: formatTime(since + deadlineSeconds * 1000) };
 }
 
-/** What is left, with an estimate of the time that it will take. The first figures don't allow one. */
+/** Updates the remaining work and the estimated time. An estimate needs at least two reports. */
 function progress(drain: DrainingStatus, { answers }: PodView, now: number): DrainingStatus {
   const { capacity, drain: answer } = answers;
   if (answer === undefined && capacity === undefined) return drain;

@@ -10,22 +10,21 @@ import type { Blocker } from '../status/conditions.ts';
 /** A pool that was removed from the spec, but still has brokers. */
 export interface OrphanedPool {
   readonly pool: string;
-  /** Whether it certainly holds nothing any more. */
+  /** Whether the pool is known to be empty. */
   readonly empty: boolean;
-  /** Why it will not become empty by itself. */
+  /** Why the pool will not become empty without intervention. */
   readonly obstacle: Blocker | undefined;
 }
 
-/** What this depends on. */
 interface LeftoverInput {
   readonly cluster: BrokerCluster;
   readonly children: readonly KubeObject[];
-  /** By the name of the pool. */
+  /** By pool name. */
   readonly pods: Readonly<Record<string, readonly PodView[]>>;
   readonly placement?: PlacementDocument | undefined;
 }
 
-/** Finds such pools. `moved`: whether the brokers' placement rules no longer use them. */
+/** Finds the orphaned pools. `moved`: whether the brokers' placement rules have stopped using them. */
 export function leftoverPools(
   { cluster, children, pods, placement }: LeftoverInput,
   moved: boolean,
@@ -41,8 +40,8 @@ export function leftoverPools(
 }
 
 /**
- * The next broker that can't say what it holds, because it was started with another admin token. One that does not
- * serve anyway comes first, and the others only while all serve.
+ * The next broker to replace because it rejects the admin token and so can't report its contents. Brokers that are not
+ * ready come first; a ready one is replaced only while all are ready.
  */
 export function unreachablePod(pods: readonly PodView[]): readonly Removal[] {
   if (pods.some(({ deleting }) => deleting)) return [];

@@ -11,13 +11,13 @@ import { leftoverSets } from './orphaned.ts';
 import type { Blocker } from '../status/conditions.ts';
 import { counted, listed } from '../format.ts';
 
-/** What to do about the placement rules. */
+/** The planned change of the placement rules. */
 export interface PlacementPlan {
   /** New rules for the brokers, with the version that they replace. */
   readonly change: PlacementRules | undefined;
-  /** Whether the brokers use the rules of the spec. False if none could be asked. */
+  /** Whether the brokers use the rules of the spec. False if no broker responded. */
   readonly inForce: boolean;
-  /** Why they don't yet, if so. */
+  /** Why the rules are not in force yet. */
   readonly pending: string | undefined;
   readonly obstacles: readonly Blocker[];
   /** For the status. */
@@ -26,7 +26,7 @@ export interface PlacementPlan {
 
 /**
  * Whether the operator manages the placement rules. It does not if the cluster has never had more than one pool, so
- * that rules made by hand are kept.
+ * that manually set rules are kept.
  */
 export function managesPlacement(cluster: BrokerCluster, children: readonly KubeObject[]): boolean {
   const { spec, status } = cluster;
@@ -35,7 +35,7 @@ export function managesPlacement(cluster: BrokerCluster, children: readonly Kube
   );
 }
 
-/** Plans how the brokers get the rules of the spec. `known` is the latest answer of a broker. */
+/** Plans how the brokers get the rules of the spec. `known` is the latest report of a broker. */
 export function planPlacement(
   cluster: BrokerCluster,
   children: readonly KubeObject[],
@@ -49,7 +49,7 @@ export function planPlacement(
   }
   const there = new Set(known.pools.map(({ name }) => name));
   const absent = cluster.spec.pools.filter((pool) => !there.has(brokerPool(cluster, pool)));
-  // The brokers know no pool that has never had one, and refuse rules that name it.
+  // A pool exists only once it has had a broker, and rules that name an unknown pool are rejected.
   const unmade = new Set(absent.filter((pool) => isIdle(cluster, pool)).map(({ name }) => name));
   const rules = wishedRules(cluster).filter(({ pool }) => !unmade.has(pool));
   const obstacles = otherShards(cluster, known);
@@ -78,7 +78,7 @@ export function planPlacement(
   };
 }
 
-/** Whether the pool is to have no brokers. */
+/** Whether the pool is scaled to zero. */
 function isIdle({ spec }: BrokerCluster, { replicas }: PoolSpec): boolean {
   return replicas === 0 && spec.autoscaling.mode !== 'Auto';
 }
@@ -103,7 +103,7 @@ export function wishedRules(cluster: BrokerCluster): readonly PlacementRule[] {
   });
 }
 
-/** Reports pools that existed before with another number of shards, which can't be changed. */
+/** Reports pools that already exist with a different shard count, which is immutable. */
 function otherShards(cluster: BrokerCluster, { pools }: PlacementDocument): readonly Blocker[] {
   return cluster.spec.pools.flatMap((pool): Blocker[] => {
     const known = pools.find(({ name }) => name === brokerPool(cluster, pool));

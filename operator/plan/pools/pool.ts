@@ -48,7 +48,7 @@ export interface Removal {
   readonly reason: string;
 }
 
-/** The pods on nodes that are gone, which can start elsewhere. `blind`: nodes may be alive although they are silent. */
+/** Force-deletes pods on lost nodes so that they start elsewhere. `partitioned`: unreachable nodes may be healthy. */
 export function lostPods(pods: readonly PodView[], now: number, blind: boolean): readonly Removal[] {
   return pods
     .filter((pod) => isLost(pod, now) && (pod.deleting || !blind))
@@ -59,12 +59,12 @@ export function lostPods(pods: readonly PodView[], now: number, blind: boolean):
     }));
 }
 
-/** What to do about the brokers of a pool. */
+/** The planned actions for the brokers of a pool. */
 export interface PoolPlan {
   readonly pool: PoolSpec;
   /** The desired number of brokers. */
   readonly desired: number;
-  /** The replicas of the StatefulSet for now. When scaling down, they fall by one whenever a broker may be removed. */
+  /** The replicas to set on the StatefulSet. During a scale-down they fall by one after each drain. */
   readonly replicas: number;
   readonly revision: string;
   readonly pods: readonly PodView[];
@@ -73,7 +73,7 @@ export interface PoolPlan {
   /** The next step for the broker that is to be removed, if any. */
   readonly step: DrainStep | undefined;
   readonly drain: DrainingStatus | undefined;
-  /** Pods to ask to hand over everything. */
+  /** Pods to ask to drain. */
   readonly evacuate: readonly PodView[];
   /** Pods whose drain is cancelled. */
   readonly keep: readonly PodView[];
@@ -83,8 +83,8 @@ export interface PoolPlan {
 }
 
 /**
- * Plans what to do about the brokers of a pool. `waitsFor`: what new pods lack in order to start, so that none may be
- * replaced now. `blind`: nodes may be alive although they are silent.
+ * Plans the actions for the brokers of a pool. `waitsFor`: a prerequisite that new pods are missing, which blocks
+ * replacements. `partitioned`: unreachable nodes may be healthy.
  */
 export function planPool(
   context: Context,
@@ -99,12 +99,12 @@ export function planPool(
   const scale = decide(context, pool, state, former, now);
   const desired =
     scale !== undefined && spec.autoscaling.mode === 'Auto' ? scale.replicas : wished(context, pool);
-  // A new StatefulSet adopts the pods that another one has left, and would end all beyond its size at once.
+  // A new StatefulSet adopts orphaned pods, and would delete all those beyond its size without a drain.
   const orphans = state.pods.filter(({ orphaned }) => orphaned).map(({ ordinal }) => ordinal + 1);
   const size = state.set?.spec?.replicas ?? Math.max(desired, ...orphans);
   const revision = brokerRevision(context, pool);
   const shards = shardsOf(cluster, pool);
-  // Brokers of the default pool also have the shards of pools that are no more, with higher numbers.
+  // Brokers of the default pool also serve the shards of removed pools, which have higher numbers.
   const isOwn = (shard: number): boolean => pool.name !== defaultPool(cluster).name || shard < shards;
   const unsettled = unsettledShards(state.pods, shards, isOwn);
   const leaving = state.pods.filter(({ ordinal }) => ordinal >= size);
@@ -125,14 +125,14 @@ export function planPool(
   const end = (pod: PodView, reason: string): void => {
     if (!remove.some((other) => other.pod === pod)) remove.push({ pod, force: isLost(pod, now), reason });
   };
-  // Whatever else is to happen, as others may be waiting for this one to work.
+  // Replace a broken pod first, because other steps may be waiting for it to become ready.
   if (rollout.state === 'next' && rollout.useless && rollout.pod.ordinal < desired)
     end(rollout.pod, rollout.reason);
   const result = { pool, desired, revision, pods: state.pods, scale, rollout, unsettled };
   const base = { replicas: Math.max(size, desired), step: undefined, evacuate: [], remove };
   /**
-   * A broker that was being emptied, and may stay, is told so until it serves again. One that is to go is remembered
-   * until it is stopping, as it may be needed after all.
+   * Cancels the drain of a broker that is needed again, repeatedly until it serves. The drain of a broker that is still
+   * surplus stays in the status until its pod terminates, in case it is needed again.
    */
   const spare = (victim?: PodView): Pick<PoolPlan, 'keep' | 'drain'> => {
     const drained = state.pods.filter(
@@ -145,7 +145,7 @@ export function planPool(
     );
     const keep = drained.filter(({ ordinal }) => ordinal < Math.max(size, desired));
     const drain = drained.length > 0 ? former?.drain : undefined;
-    // If it has to go after all, it has all the time again.
+    // If the drain resumes, it gets its full deadline again.
     return { keep, drain: drain && keep.length > 0 ? { ...drain, since: formatTime(now) } : drain };
   };
 
@@ -185,14 +185,14 @@ export function planPool(
     const step = ask(victim, 'ScaleDown');
     const taken = { ...result, ...base, ...take(step, victim), replicas: size };
     if (step.step !== 'remove') return taken;
-    // The StatefulSet may not change for now. Without this, the drain would then begin again and again.
+    // Keep the drain in the status: if the StatefulSet can't be changed yet, the drain would otherwise restart forever.
     const drain = former?.drain?.uid === victim.uid ? former.drain : undefined;
     if (waitsFor === undefined) return { ...taken, drain, replicas: size - 1 };
     const reason = `${step.reason}, but stays while the operator waits for ${waitsFor}`;
     return { ...taken, drain, step: { step: 'wait', reason, held: false } };
   }
 
-  // A replacement that has begun is finished first, even if another pod would be the next by now.
+  // Finish a replacement that has started, even if a different pod would be chosen now.
   const begun = state.pods.find(
     (pod) => former?.drain?.cause === 'Update' && pod.uid === former.drain.uid && pod.revision !== revision,
   );
@@ -206,7 +206,7 @@ export function planPool(
   return { ...result, ...base, ...take(step, victim) };
 }
 
-/** The number of brokers in the spec, for when autoscaling does not decide. */
+/** The replica count in the spec, which applies unless autoscaling decides. */
 function wished({ cluster }: Context, pool: PoolSpec): number {
   const replicas =
     pool.name === defaultPool(cluster).name ? cluster.spec.replicas : (pool.replicas ?? pool.minReplicas);
@@ -262,7 +262,7 @@ function unsettledShards(
   shards: number,
   isOwn: (shard: number) => boolean,
 ): string | undefined {
-  // A broker that refuses our calls does not report its shards, and has to be replaced for that reason.
+  // A broker that rejects the admin token can't report its shards, which must not block its replacement.
   if (pods.some(({ answers }) => answers.deaf === true)) return undefined;
   const serving = pods.filter(({ ready }) => ready);
   const mute = serving.find(({ answers }) => answers.capacity === undefined);

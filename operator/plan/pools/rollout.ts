@@ -11,12 +11,14 @@ export interface RolloutInput {
   readonly replicas: number;
   /** The revision that all pods should have. */
   readonly revision: string;
-  /** The revision from which the StatefulSet creates pods. It stays the old one if the change is refused. */
+  /**
+   * The revision from which the StatefulSet creates pods. It stays the old one if the API server rejects the change.
+   */
   readonly template: string | undefined;
   readonly paused: boolean;
-  /** What new pods lack in order to start, such as Secrets; undefined if nothing. */
+  /** A prerequisite that new pods are missing, such as Secrets. */
   readonly waitsFor?: string | undefined;
-  /** Whether pods are replaced only when somebody else deletes them. */
+  /** Whether pods are replaced only when the user deletes them. */
   readonly manual: boolean;
   readonly progressDeadlineSeconds: number;
   /** Why the shards are not settled yet after the last replacement; undefined if they are. */
@@ -27,14 +29,14 @@ export interface RolloutInput {
 export type Rollout =
   | { readonly state: 'done'; readonly updated: number }
   | { readonly state: 'paused' | 'manual' | 'waiting'; readonly updated: number; readonly reason: string }
-  /** The update can't continue by itself, because pods with the new revision don't work. */
+  /** The update can't continue, because pods with the new revision are failing. */
   | {
       readonly state: 'stuck';
       readonly updated: number;
       readonly reason: string;
       readonly trouble: PodProblem;
     }
-  /** This pod is replaced next. A `useless` one is replaced at once, as it holds nothing that could be handed over. */
+  /** This pod is replaced next. A `broken` pod is replaced without a drain, as it has nothing to hand over. */
   | {
       readonly state: 'next';
       readonly updated: number;
@@ -43,10 +45,10 @@ export type Rollout =
       readonly useless: boolean;
     };
 
-/** The reason if a pod has not become ready in time, and Kubernetes gives none. */
+/** The reason for a pod that missed its progress deadline, if Kubernetes reports none. */
 export const NOT_READY = 'NotReady';
 
-/** Reasons that don't disappear by themselves: somebody has to change the spec, or what it refers to. */
+/** Pod problems that persist until the user changes the spec or an object that it references. */
 const HOPELESS = new Set([
   'ImagePullBackOff',
   'ErrImagePull',
@@ -60,8 +62,8 @@ const HOPELESS = new Set([
 ]);
 
 /**
- * Decides which pod to replace next. Pods are replaced one at a time, and only while all others are ready: first those
- * that don't work, then from the highest ordinal down.
+ * Decides which pod to replace next. Broken pods come first. The others are replaced one at a time from the highest
+ * ordinal down, and only while all other pods are ready.
  */
 export function planRollout(input: RolloutInput): Rollout {
   const { pods, revision, replicas } = input;
@@ -86,10 +88,10 @@ export function planRollout(input: RolloutInput): Rollout {
   }
 
   const broken = fresh.find((pod) => !pod.ready && isBroken(pod, input));
-  // Pods that don't work are replaced whatever else is wrong: it costs nothing, and may be the remedy.
+  // Replace broken pods regardless of other problems: nothing is lost, and the new revision may fix them.
   const useless = outdated.filter((pod) => !pod.ready && !pod.deleting && isUseless(pod, input));
   if (broken === undefined && useless.length > 0) {
-    // The lowest stays if the pool shrinks, and the others can't be removed before it works.
+    // Start with the lowest ordinal: it survives a scale-down, which is blocked until it is ready.
     const pod = useless.reduce((lowest, other) => (other.ordinal < lowest.ordinal ? other : lowest));
     return {
       state: 'next',
@@ -112,7 +114,7 @@ export function planRollout(input: RolloutInput): Rollout {
       reason: `the update stops at ${broken.name}, ${trouble.reason}${message}; the other brokers go on as they are`,
     };
   }
-  // If the operator ended before it could delete a draining pod, that pod may be unknown to the status.
+  // If the operator stopped before it deleted a draining pod, the status may not record that drain.
   const left = outdated.find((pod) => !pod.ready && !pod.deleting && pod.answers.capacity?.draining === true);
   const unready = pods.find((pod) => !pod.ready && pod !== left);
   if (unready === undefined && left !== undefined) {
@@ -155,7 +157,7 @@ function isUseless(pod: PodView, input: RolloutInput): boolean {
   return !pod.running || pod.trouble !== undefined || isLate(pod, input);
 }
 
-/** Whether it should have become ready by now. A draining pod is not ready on purpose. */
+/** Whether the pod has missed its progress deadline. A draining pod is intentionally not ready. */
 export function isLate(
   { since, createdAt, answers }: PodView,
   { now, progressDeadlineSeconds }: Pick<RolloutInput, 'now' | 'progressDeadlineSeconds'>,

@@ -1,15 +1,15 @@
-/** Builds the selector of a metric, with further matchers besides those that all rules share. */
+/** Builds the selector of a metric, with optional matchers in addition to those that all rules share. */
 export type Select = (metric: string, matchers?: string) => string;
 
 /** An alert. docs/runbook.md has a section with its name. */
 export interface Alert {
   readonly alert: string;
-  /** What it is about: the brokers of a cluster, or the operator and its work. */
+  /** The subject: the brokers of a cluster, or the operator. */
   readonly about: 'brokers' | 'operator';
   readonly expr: (select: Select) => string;
   /** How long the condition must hold. */
   readonly for: string;
-  /** `critical`: somebody is not being served. */
+  /** `critical`: some agents are not being served. */
   readonly severity: 'warning' | 'critical';
   readonly summary: string;
   readonly description: string;
@@ -18,11 +18,11 @@ export interface Alert {
 /** Labels that identify a cluster; `job` is for Prometheus outside Kubernetes. */
 const CLUSTER = 'by (namespace, service, job)';
 const TASK_TYPE = 'by (namespace, service, job, task_type)';
-/** The name of a broker; in a pod with several workers, with its number. */
+/** The name of a broker, with its process number if the pod has several. */
 const BROKER = '{{ $labels.instance }}{{ with $labels.worker }} (worker {{ . }}){{ end }}';
 const LIMITS = 'limits.(sessions|agentsPerSession|attachmentsPerSession)';
 
-/** All alerts. The rules of the chart, those that the operator creates, and their tests are made from them. */
+/** All alerts. The chart's rules, the operator's PrometheusRules and their tests are generated from this list. */
 export const ALERTS: readonly Alert[] = [
   {
     alert: 'AgentHubBrokerDown',
@@ -65,7 +65,7 @@ export const ALERTS: readonly Alert[] = [
   {
     alert: 'AgentHubTaskHangs',
     about: 'brokers',
-    // Ten times as long as usual, because some types take seconds, and others a day. New types have no usual time.
+    // Relative to the type's average, because some types take seconds and others a day. New types have no average.
     expr: (select) => {
       const held = `max ${TASK_TYPE} (${select('agenthub_oldest_held_task_age_seconds')})`;
       const [sum, count] = ['sum', 'count'].map(
@@ -288,7 +288,7 @@ export interface RulesOptions {
   readonly labels?: Readonly<Record<string, string>>;
 }
 
-/** The rules for all alerts, or for those about one thing. */
+/** The rules for all alerts, or for those with one subject. */
 export function alertRules({
   about,
   within = '',

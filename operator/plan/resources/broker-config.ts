@@ -20,7 +20,7 @@ import type { Child } from './child.ts';
 /** The key in the ConfigMap, which is also the name of the file. */
 export const CONFIG_FILE = 'agenthub.yaml';
 
-/** The folders of files in a broker's pod. */
+/** The mount paths in a broker's pod. */
 export const FILES = {
   config: '/etc/agenthub/config',
   tokens: '/etc/agenthub/tokens',
@@ -34,26 +34,26 @@ export const FILES = {
   nats: '/etc/agenthub/nats',
 } as const;
 
-/** The most time that a broker has to stop after its drain, in seconds. */
+/** The maximum time for a broker to stop after its drain, in seconds. */
 const STOP_SECONDS = 15;
-/** The time that a pod needs besides drain and stop, in seconds. */
+/** The part of the termination grace period that is reserved for pod overhead, in seconds. */
 const SPARE_SECONDS = 5;
 
-/** How the time that Kubernetes gives a pod to end is divided, in seconds. */
+/** Divides the termination grace period between draining and stopping, in seconds. */
 export function ending({ drain }: BrokerClusterSpec): { readonly drain: number; readonly stop: number } {
   const seconds = drain.terminationGracePeriodSeconds - SPARE_SECONDS;
   const stop = Math.min(STOP_SECONDS, seconds);
   return { drain: seconds - stop, stop };
 }
 
-/** The size limit of requests, which may contain placement rules. */
+/** The HTTP body limit, which must be large enough for the placement rules. */
 const MAX_RULES_BYTES = '1MiB';
 
 const PREFIX_LENGTH = 32;
 
 /**
- * The ConfigMap for the brokers of a pool. It is immutable, and its name depends on its content. So a broker that
- * restarts by itself gets the configuration that it was created with, whatever the spec says by then.
+ * The ConfigMap for the brokers of a pool. It is immutable and named after its content, so a restarted container keeps
+ * its original configuration even if the spec has changed.
  */
 export function brokerConfig(context: Context, pool: PoolSpec): Child {
   const document = configDocument(context, pool);
@@ -106,7 +106,7 @@ export function configDocument(context: Context, pool: PoolSpec): Readonly<Recor
     data: { log: 'jetstream' },
     nats: natsSection(cluster),
     shards: shardsOf(cluster, defaultPool(cluster)),
-    // Brokers of earlier versions don't know this key.
+    // Omitted for one process, because older brokers reject this key.
     workers: pool.workers === 1 ? null : pool.workers,
     ...poolSection(cluster, pool),
     stop: { deadlineMs: `${ending(cluster.spec).stop}s` },
@@ -146,7 +146,7 @@ function issuers({ cluster, issuer }: Context): object {
   };
 }
 
-/** Empty for the default pool, so that the configuration of clusters with one pool never changed. */
+/** Empty for the default pool, so that single-pool clusters keep the configuration of older operators. */
 function poolSection(cluster: Context['cluster'], pool: PoolSpec): object {
   const name = brokerPool(cluster, pool);
   return name === DEFAULT_POOL ? {} : { cluster: { pool: name, poolShards: shardsOf(cluster, pool) } };
@@ -202,7 +202,7 @@ export function natsHosts(cluster: Context['cluster']): readonly string[] {
   );
 }
 
-/** Neither name can have an underscore, so no two clusters have the same prefix, and with it the same tasks. */
+/** Kubernetes names can't contain underscores, so two clusters never share a prefix, and with it their streams. */
 function prefixOf({ metadata: { namespace, name } }: Context['cluster']): string {
   const whole = `${namespace}_${name}`;
   if (whole.length <= PREFIX_LENGTH) return whole;

@@ -25,7 +25,7 @@ import { CONTAINER_SECURITY, fieldVariable, podBasics, secretVariable, secretVol
 
 /**
  * The StatefulSet of a pool. Pods are replaced only when the operator deletes them (OnDelete), after draining one
- * broker at a time. Otherwise they may start and end together (Parallel), because brokers need not wait for each other.
+ * broker at a time. They may start and stop concurrently (Parallel), because brokers don't depend on each other.
  */
 export function brokerSet(context: Context, pool: PoolSpec, replicas: number): Child {
   const { cluster } = context;
@@ -69,15 +69,15 @@ export function brokerSet(context: Context, pool: PoolSpec, replicas: number): C
 }
 
 /**
- * A fingerprint of everything that the brokers of a pool are made from. It depends only on the spec. So if another
- * version of the operator makes different pods from the same spec, it replaces none.
+ * A fingerprint of the spec fields that affect the pods of a pool. It ignores the generated pod template, so an
+ * operator upgrade that changes the template replaces no pods.
  */
 export function brokerRevision({ cluster, images, secrets, issuer }: Context, pool: PoolSpec): string {
   const { spec, metadata } = cluster;
   const { name, shards, resources, topology, podTemplate, workers } = pool;
   return fingerprint({
     image: images.brokers[name],
-    // Left out for a single worker, so that pods created by earlier operators have the same revision.
+    // Omitted for one process, so that pods created by older operators keep their revision.
     pool: { shards, resources, topology, podTemplate, ...(workers === 1 ? {} : { workers }) },
     shards: spec.shards,
     durability: spec.durability,
@@ -123,8 +123,8 @@ function container({ cluster, images }: Context, pool: PoolSpec): object {
     // The replay of a large log takes a while.
     startupProbe: { httpGet: probe('/healthz'), periodSeconds: 1, timeoutSeconds: 2, failureThreshold: 600 },
     livenessProbe: { httpGet: probe('/healthz'), periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 },
-    // A draining broker reports it at once. An overloaded one answers late; taking it out of the Service would only
-    // burden the others, which have as much to do.
+    // A draining broker fails the probe immediately. An overloaded one responds slowly, hence the long timeout:
+    // removing it from the Service would only overload the others.
     readinessProbe: { httpGet: probe('/readyz'), periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 2 },
     ...(drainSeconds > 0
       ? {
@@ -140,7 +140,7 @@ function container({ cluster, images }: Context, pool: PoolSpec): object {
   };
 }
 
-/** Uses the full path, as the working folder may differ between images. */
+/** Uses an absolute path, because the working directory may differ between images. */
 function preStop(tls: boolean, seconds: number): readonly string[] {
   const url = `${tls ? 'https' : 'http'}://127.0.0.1:${PORTS.http}`;
   return ['node', '/app/dist/cli/pre-stop.js', String(seconds), url];
@@ -157,7 +157,7 @@ function environment(cluster: Context['cluster']): readonly object[] {
     fieldVariable('AGENTHUB_SERVICE_NAME', 'metadata.name'),
     ...(spec.service.advertise ? [{ name: 'AGENTHUB_CLUSTER_ADDRESS', value: address }] : []),
     secretVariable('AGENTHUB_AUTH_ADMIN_TOKENS', internal, INTERNAL_KEYS.adminToken),
-    // For commands in the pod, such as the drain before it stops.
+    // For commands in the pod, such as the preStop drain.
     secretVariable('AGENTHUB_CLIENT_TOKEN', internal, INTERNAL_KEYS.adminToken),
     ...(spec.tls === undefined ? [] : [{ name: 'AGENTHUB_CLIENT_TLS', value: 'true' }]),
     ...(usesAgentToken(cluster)
@@ -171,10 +171,10 @@ interface Files {
   readonly mountPath: string;
 }
 
-/** Where programs in a pod look for the credentials of its service account. */
+/** The standard mount path of service account credentials. */
 const ACCOUNT_FILES = '/var/run/secrets/kubernetes.io/serviceaccount';
 const ACCOUNT_TOKEN_SECONDS = 3600;
-/** A token without any rights, which only identifies the brokers. The kubelet renews it. */
+/** A token without RBAC permissions, which only identifies the brokers. The kubelet renews it. */
 const ACCOUNT_VOLUME = {
   name: 'api-server',
   projected: {

@@ -25,7 +25,7 @@ export function certificate({ cluster }: Context): Child {
           `${clients}.${namespace}`,
           host(cluster, clients),
           `${host(cluster, clients)}.cluster.local`,
-          // Each broker has its own name, which sessions are sent to, and which the operator uses.
+          // Each broker has its own DNS name, for session redirects and for the operator's calls.
           `*.${host(cluster, nameOf.brokers(cluster))}`,
           `*.${host(cluster, nameOf.brokers(cluster))}.cluster.local`,
           ...(tls?.dnsNames ?? []),

@@ -10,7 +10,7 @@ export interface Child extends KubeObject {
   readonly [member: string]: unknown;
 }
 
-/** The identity of a child object, with further labels and annotations. */
+/** The identity of a child object, with additional labels and annotations. */
 export interface ChildName {
   readonly apiVersion: string;
   readonly kind: string;

@@ -35,7 +35,7 @@ export function childrenOf(
           natsPeersService(context),
           natsDisruptionBudget(context),
           ...(spec.networkPolicy.enabled ? [natsNetworkPolicy(context)] : []),
-          // Without their keys, the servers could not let anybody in.
+          // Without the keys, the servers could not authenticate any client.
           ...(context.natsKeys === undefined ? [] : [natsConfig(context), natsSet(context, managed)]),
         ]),
     ...pools.flatMap(({ pool, replicas }) => [
@@ -49,9 +49,8 @@ export function childrenOf(
 }
 
 /**
- * Applies the patches of the spec to an object. They can't change its kind, name, namespace, owner, or the labels by
- * which the operator finds it, because it is written with the rights of the operator, not with those of the patch's
- * author.
+ * Applies `spec.patches` to an object. Patches can't change its kind, name, namespace, owner or selector labels,
+ * because the object is written with the operator's permissions, not with those of the patch's author.
  */
 function patched({ cluster }: Context, object: Child): Child {
   const { apiVersion, kind, metadata } = object;

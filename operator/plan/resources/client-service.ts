@@ -3,7 +3,7 @@ import { nameOf, selector } from '../context.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
 
-/** The Service for agents, which leads to any ready broker. */
+/** The Service for agents, which routes to any ready broker. */
 export function clientService({ cluster }: Context): Child {
   const { service, tls } = cluster.spec;
   const about = {

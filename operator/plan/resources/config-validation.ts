@@ -11,7 +11,7 @@ import type { Blocker } from '../status/conditions.ts';
 
 type Document = Readonly<Record<string, unknown>>;
 
-/** What is wrong with one key of a configuration. */
+/** A validation error for one configuration key. */
 interface Fault {
   readonly key: string;
   readonly problem: string;
@@ -20,17 +20,17 @@ interface Fault {
 const KINDS = new Map(configKeys().map(({ key, kind }) => [key, kind]));
 /** The amount of memory only scales percentages, so it does not decide whether a configuration is valid. */
 const SCHEMA = configSchema(2 ** 30);
-/** The most faults in the message. */
+/** The maximum number of errors in the message. */
 const MAX_FAULTS = 5;
 
 /**
- * Validates the brokers' configuration with the brokers' own schema, so that no broker is drained for a replacement that
- * cannot start. Returns at most one obstacle.
+ * Validates the brokers' configuration with their own schema, so that no broker is drained for a replacement that
+ * cannot start. Returns at most one blocker.
  *
- * The brokers may be newer than the operator, and accept more than this schema. So a configuration with which a broker is
- * ready counts as valid, and the annotation {@link UNCHECKED_CONFIG} exempts single keys.
+ * The brokers may be newer than the operator and accept more than this schema. So a configuration counts as valid if a
+ * ready broker runs with it, and the annotation {@link UNCHECKED_CONFIG} exempts single keys.
  *
- * @param pods the brokers, by the name of their pool
+ * @param pods the brokers, by pool name
  */
 export function invalidConfig(
   context: Context,
@@ -56,7 +56,7 @@ export function invalidConfig(
   return [{ reason: 'InvalidConfig', message }];
 }
 
-/** The faults that a broker would find in this configuration file. */
+/** The errors that a broker would report for this configuration file. */
 function faultsIn(document: Document): readonly Fault[] {
   const faults: Fault[] = [];
   const sections: Record<string, unknown> = {};

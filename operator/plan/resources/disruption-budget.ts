@@ -4,7 +4,7 @@ import { nameOf, selector } from '../context.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
 
-/** How many brokers of a pool may be evicted at a time. Those that don't work may always be evicted. */
+/** Limits how many brokers of a pool may be evicted at a time. Unhealthy pods may always be evicted. */
 export function disruptionBudget({ cluster }: Context, pool: PoolSpec): Child {
   const about = {
     apiVersion: 'policy/v1',
@@ -22,7 +22,7 @@ export function disruptionBudget({ cluster }: Context, pool: PoolSpec): Child {
   });
 }
 
-/** The same for the NATS servers: one at a time, so that the others keep their quorum. */
+/** Allows the eviction of one NATS server at a time, so that the others keep their quorum. */
 export function natsDisruptionBudget({ cluster }: Context): Child {
   const about = {
     apiVersion: 'policy/v1',

@@ -1,6 +1,6 @@
 import { hash128 } from '../../../src/std/hash/murmur3.ts';
 
-/** A string of ten letters and digits that changes with `value`. The order of members does not matter. */
+/** A hash of `value` as ten letters and digits. The order of properties does not matter. */
 export function fingerprint(value: unknown): string {
   const bytes = new TextEncoder().encode(JSON.stringify(value, sorted));
   const out = new Uint32Array(4);

@@ -7,21 +7,21 @@ import { natsHosts } from './broker-config.ts';
 import { child, configName } from './child.ts';
 import type { Child } from './child.ts';
 
-/** The folder of the servers' data. */
+/** The servers' data directory. */
 export const NATS_DATA = '/data';
 /** The file with the process id, which is needed to signal a server. */
 export const NATS_PID = '/var/run/nats/nats.pid';
-/** The folder of the servers' certificate. */
+/** The mount path of the servers' certificate. */
 export const NATS_TLS = '/etc/nats-tls';
 /** How long a server in lame duck mode takes to disconnect its clients, in seconds. This is the minimum of NATS. */
 export const LAME_DUCK_SECONDS = 30;
 
 const MAX_PAYLOAD = 8 * 2 ** 20;
-/** The share of the volume that streams may fill. File systems and Raft logs need the rest. */
+/** The fraction of the volume that streams may fill. The file system and Raft logs need the rest. */
 const STORE_SHARE = 0.85;
 /**
- * The share of the memory limit that streams in memory may fill. With records of 300 bytes, a server was measured to
- * need twice what it stores. With half of its memory full, it was busy with garbage collection.
+ * The fraction of the memory limit that in-memory streams may fill. With 300-byte records, a server was measured to use
+ * twice the size of its data, and at 0.5 it was saturated by garbage collection.
  */
 const MEMORY_SHARE = 0.4;
 
@@ -39,11 +39,11 @@ export function natsConfig(context: Context): Child {
 }
 
 /**
- * The configuration file of the servers, in which `$NAMES` are environment variables. It contains no secrets, only the
- * public keys of users. The brokers' user may do only what brokers need.
+ * The configuration file of the servers, in which `$NAMES` are environment variables. It contains only public keys, and
+ * gives the brokers' user minimal permissions. Any change to this text restarts all servers.
  *
- * The account's limit is what all servers can store together. Clients can read this limit, but not those of the stores.
- * So it tells brokers when to refuse tasks.
+ * The account limit is the total storage of all servers. Clients can read the account limit but not the server limits,
+ * so brokers use it to decide when to refuse tasks.
  */
 export function natsConfigText({ cluster, natsKeys, natsVolumes = [] }: Context): string {
   const { durability, nats } = cluster.spec;

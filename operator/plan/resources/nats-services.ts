@@ -3,7 +3,7 @@ import { nameOf, NATS_PORTS, selector } from '../context.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
 
-/** The Service for people who use NATS directly, as with `nats --server`. */
+/** The Service for direct NATS clients, such as `nats --server`. */
 export function natsClientService({ cluster }: Context): Child {
   const about = { apiVersion: 'v1', kind: 'Service', name: nameOf.nats(cluster), component: 'nats' } as const;
   return child(cluster, about, {

@@ -18,20 +18,20 @@ import { CONTAINER_SECURITY, fieldVariable, podBasics } from './pod.ts';
 
 type Managed = NonNullable<Context['cluster']['spec']['nats']['managed']>;
 
-/** The share of the memory limit from which on Go collects garbage more often. */
+/** GOMEMLIMIT as a fraction of the memory limit. Go collects garbage more often as it approaches that value. */
 const GO_MEMORY_SHARE = 0.9;
-/** The time that a server has after its lame duck mode, in seconds. */
+/** The time for a server to stop after its lame duck mode, in seconds. */
 const SPARE_SECONDS = 30;
 
 /**
- * Moves leaders and clients to other servers before this one ends, which takes half a minute. Process 1 is the server,
- * wherever it is in the image.
+ * Enters lame duck mode, which moves leaders and clients to other servers within half a minute. `/proc/1/exe` is the
+ * server binary, whatever its path in the image.
  */
 const LEAVE = { exec: { command: ['/proc/1/exe', '--signal', `ldm=${NATS_PID}`] } };
-/** How long a single server goes on, so that brokers that are deleted with it can end in order, in seconds. */
+/** How long a standalone server delays its shutdown, so that brokers deleted with it can stop cleanly, in seconds. */
 const LAST_SECONDS = 10;
 
-/** The managed NATS servers. They start together, as each waits for the others, and are replaced by the operator. */
+/** The managed NATS servers. They start in parallel, as each waits for the others, and are replaced by the operator. */
 export function natsSet(context: Context, managed: Managed): Child {
   const { cluster } = context;
   const { spec } = cluster;
@@ -92,7 +92,7 @@ export function natsSet(context: Context, managed: Managed): Child {
   });
 }
 
-/** A fingerprint of everything in the spec that the servers are made from. */
+/** A fingerprint of everything that affects the servers' pods. */
 export function natsRevision(context: Context, managed: Managed): string {
   const { cluster, images } = context;
   const { resources, topology, podTemplate } = managed;
@@ -126,7 +126,7 @@ function container({ cluster, images }: Context, { servers, resources, tls }: Ma
       { name: 'cluster', containerPort: NATS_PORTS.cluster, protocol: 'TCP' },
       { name: 'monitor', containerPort: NATS_PORTS.monitor, protocol: 'TCP' },
     ],
-    // Succeeds when all streams have caught up, so that the next server is replaced only when this one counts again.
+    // Succeeds when all streams have caught up, so that the next server is replaced only when this one is in sync.
     startupProbe: { httpGet: health(''), periodSeconds: 1, timeoutSeconds: 5, failureThreshold: 900 },
     livenessProbe: {
       httpGet: health('?js-enabled-only=true'),

@@ -10,7 +10,7 @@ const NAMES = { ports: [53, 5353].flatMap((port) => [{ protocol: 'UDP', port }, 
 /** The ports of API servers. They are called through a Service, but policies apply to the port behind it. */
 const API_SERVER_PORTS = [443, 6443, 8443];
 
-/** Who may reach the brokers, and what they may call. */
+/** The ingress and egress rules of the brokers. */
 export function brokerNetworkPolicy({ cluster }: Context): Child {
   const { agents, http, egress } = cluster.spec.networkPolicy;
   const { managed } = cluster.spec.nats;
@@ -41,7 +41,7 @@ export function brokerNetworkPolicy({ cluster }: Context): Child {
   });
 }
 
-/** Only brokers and the servers themselves may reach the NATS servers, which call nobody else. */
+/** The rules of the NATS servers: ingress from brokers and peers, plus monitoring; egress only to peers and DNS. */
 export function natsNetworkPolicy({ cluster }: Context): Child {
   const servers = podsOf(cluster, 'nats');
   const about = {
@@ -65,8 +65,8 @@ export function natsNetworkPolicy({ cluster }: Context): Child {
 }
 
 /**
- * The ports of everything else in the spec that brokers call: external NATS servers, issuers, trace collectors. As
- * policies don't know host names, these ports are open to any address.
+ * The ports of external services that brokers call: NATS servers, token issuers and trace collectors. NetworkPolicies
+ * can't match host names, so these ports are open to any address.
  */
 function portsElsewhere({ spec }: Context['cluster']): readonly number[] {
   const { jwt, serviceAccounts } = spec.auth;
@@ -91,7 +91,7 @@ function podsOf(cluster: Context['cluster'], component: 'broker' | 'nats') {
   return { podSelector: { matchLabels: selector(cluster, component) } };
 }
 
-/** An ingress rule. Without peers, it allows everybody. */
+/** An ingress rule. Without peers, it allows all sources. */
 function from(peers: Peers, port: number, endPort = port): object {
   const ports = [{ ...tcp(port), ...(endPort === port ? {} : { endPort }) }];
   return peers.length === 0 ? { ports } : { from: peers, ports };

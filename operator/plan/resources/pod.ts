@@ -50,8 +50,8 @@ export function podBasics(
 }
 
 /**
- * The affinity in the spec, and the wish to be apart from pods of the same kind. Constraints with `ScheduleAnyway` would
- * have no effect on nodes that lack one of the labels, and many have no zone.
+ * The affinity in the spec, plus a preferred anti-affinity among pods of the same kind. Topology spread constraints
+ * with `ScheduleAnyway` would have no effect on nodes that lack one of the labels, and many nodes have no zone.
  */
 function affinity(
   { spread, strict, affinity = {} }: PoolSpec['topology'],

@@ -6,7 +6,7 @@ import { NATS_KEYS } from '../nats/keys.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
 
-/** Generate secrets. Each call returns a new random one. */
+/** Generators of secrets. Each call returns a new random value. */
 export interface SecretSources {
   readonly token: () => string;
   /** The seed of a NATS user. */
@@ -36,7 +36,7 @@ export function generatedSecrets(
   ];
 }
 
-/** The Secret with the brokers' NATS credential. With `stringData`, keys that are removed would stay in it. */
+/** The Secret with the brokers' NATS credential. Uses `data`, because keys removed from `stringData` would remain. */
 export function natsCredentials(cluster: BrokerCluster, texts: NatsSecretData): Child {
   const name = nameOf.natsCredentials(cluster);
   const data = Object.fromEntries(

@@ -3,7 +3,7 @@ import { nameOf } from '../context.ts';
 import { child } from './child.ts';
 import type { Child } from './child.ts';
 
-/** The service account of all pods. It has no rights, and no token is mounted for it. */
+/** The service account of all pods. It has no RBAC permissions, and its token is not mounted automatically. */
 export function serviceAccount({ cluster }: Context): Child {
   const about = {
     apiVersion: 'v1',

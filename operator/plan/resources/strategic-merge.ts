@@ -1,8 +1,8 @@
 type Json = Readonly<Record<string, unknown>>;
 
 /**
- * The member that identifies the items of a list: the first of these that all items have. If there is a second one, two
- * items that differ in it are different items.
+ * Merge keys. List items are identified by the first entry whose property all items have. If the entry names a second
+ * property, items that differ in it are distinct.
  */
 const KEYS = [
   ['mountPath'],

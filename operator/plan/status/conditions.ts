@@ -12,7 +12,7 @@ import type { Rollout } from '../pools/rollout.ts';
 import type { HotShard } from '../autoscale/recommender.ts';
 import { amount, counted, listed } from '../format.ts';
 
-/** What conditions depend on. Their messages contain nothing that changes all the time, as each change is a write. */
+/** The input of all conditions. Their messages must avoid volatile values, because each change is a status write. */
 export interface ConditionInput {
   /** Unix ms. */
   readonly now: number;
@@ -22,16 +22,16 @@ export interface ConditionInput {
   readonly health: PodHealth;
   /** What the rotation of the brokers' credential for managed NATS is waiting for, if one is in progress. */
   readonly rotating: string | undefined;
-  /** What a person must fix before things can go on, each with its remedy. */
+  /** Problems that the user must fix, each with its remedy. */
   readonly obstacles: readonly Blocker[];
-  /** Why the brokers don't use the placement rules of the spec yet, if so, and what the status says about them. */
+  /** Why the placement rules of the spec are not in force yet, and their status. */
   readonly placement: {
     readonly pending: string | undefined;
     readonly status: BrokerClusterStatus['placement'];
   };
   /** Pools that were removed from the spec, but still have brokers. */
   readonly leaving: readonly string[];
-  /** What is left of a deleted cluster with the same name. */
+  /** Remaining objects of a deleted cluster with the same name. */
   readonly former: readonly string[];
   /** Names of HorizontalPodAutoscalers that target this cluster. */
   readonly foreignAutoscalers: readonly string[];
@@ -40,7 +40,7 @@ export interface ConditionInput {
 const NODE_LOST = 'NodeLost';
 /** The reason of the condition `Degraded`, and of the Event, when a pod that was ready has failed. */
 export const POD_LOST = 'PodLost';
-/** The most hot mailboxes that a message names. */
+/** The maximum number of hot mailboxes in a message. */
 const MAX_HOT_MAILBOXES = 5;
 
 /** The state of the managed NATS servers. */
@@ -51,7 +51,7 @@ export interface NatsSituation {
   readonly rollout: Rollout;
 }
 
-/** A problem that only a person can fix. */
+/** A problem that only the user can fix. */
 export interface Blocker {
   readonly reason: string;
   readonly message: string;
@@ -83,7 +83,7 @@ export function available({ pools, obstacles }: ConditionInput): ConditionResult
   return { type, status: 'False', reason: 'NoBrokerReady', message };
 }
 
-/** Whether something is on its way to the desired state. */
+/** Whether the cluster is changing towards its desired state. */
 export function progressing({ cluster, pools, nats, ...situation }: ConditionInput): ConditionResult {
   const type = 'Progressing';
   if (cluster.metadata.annotations[PAUSE] === 'true') {
@@ -153,13 +153,13 @@ export function progressing({ cluster, pools, nats, ...situation }: ConditionInp
   return { type, status: 'False', reason: 'Complete', message: 'all is as the spec says' };
 }
 
-/** Removes the numbers, which change all the time. */
+/** Removes the shard counts, which are volatile. */
 function calm(unsettled: string): string {
   return unsettled.replace(/^\d+ of \d+/, 'some');
 }
 
 function stepText(step: NonNullable<PoolPlan['step']>): string {
-  // What is left changes all the time, and is in status.pools[].drain.
+  // The remaining work is volatile, and is reported in status.pools[].drain.
   return step.step === 'wait' && !step.held ? step.reason.replace(/: \d.*$/, '') : step.reason;
 }
 
@@ -168,7 +168,7 @@ export function natsDeadlineSeconds({ spec }: BrokerCluster): number {
   return spec.update.progressDeadlineSeconds * 3;
 }
 
-/** Whether something has failed, or a person has to do something. */
+/** Whether something has failed or needs the user's attention. */
 export function degraded({ now, cluster, pools, nats, health, obstacles }: ConditionInput): ConditionResult {
   const type = 'Degraded';
   const found = [...obstacles];
@@ -180,7 +180,7 @@ export function degraded({ now, cluster, pools, nats, health, obstacles }: Condi
     if (step?.step === 'wait' && step.held) found.push({ reason: 'DrainTimedOut', message: step.reason });
   }
   if (nats !== undefined) found.push(...troubles(nats.pods, now, natsDeadlineSeconds(cluster)));
-  // Any other finding says more than the mere loss of a pod.
+  // Any other finding is more informative than the loss of a pod.
   if (found.length === 0) found.push(...losses(health.lost));
   const [first] = found;
   if (first === undefined) {
@@ -190,7 +190,7 @@ export function degraded({ now, cluster, pools, nats, health, obstacles }: Condi
   return { type, status: 'True', reason: first.reason, message };
 }
 
-/** Reports lost pods: those on nodes that do not answer first, by node. */
+/** Reports lost pods, starting with those on unreachable nodes, grouped by node. */
 function* losses(lost: readonly LostPod[]): Generator<Blocker> {
   const byNode = Map.groupBy(lost, ({ pod }) => (pod?.nodeLostSince === undefined ? undefined : pod.node));
   const names = (pods: readonly LostPod[]): string => listed(pods.map(({ name }) => name));
@@ -205,7 +205,7 @@ function* losses(lost: readonly LostPod[]): Generator<Blocker> {
   yield { reason: POD_LOST, message };
 }
 
-/** Reports the same trouble of several pods only once. */
+/** Reports failing pods, grouped by problem. */
 function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: number): Generator<Blocker> {
   const bad = pods
     .toSorted((a, b) => a.ordinal - b.ordinal)
@@ -225,7 +225,7 @@ function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: numbe
   }
 }
 
-/** Why a pod does not work, also if Kubernetes gives no reason. */
+/** Why a pod is failing, even if Kubernetes reports no reason. */
 function troubleWith(pod: PodView, now: number, progressDeadlineSeconds: number): PodProblem | undefined {
   if (pod.ready) return undefined;
   if (pod.trouble !== undefined) return pod.trouble;
@@ -324,14 +324,14 @@ export function capacityStale({ pools }: ConditionInput): ConditionResult {
   return { type, status: 'True', reason: 'NoAnswer', message };
 }
 
-/** Ready brokers that have never answered the operator. */
+/** Ready brokers that have never responded to the operator. */
 function neverHeard(pods: readonly PodView[]): readonly string[] {
   return pods
     .filter(({ ready, answers }) => ready && answers.capacity === undefined && answers.failure !== undefined)
     .map(({ name }) => name);
 }
 
-/** Whether a single shard has more load than a broker should have. */
+/** Whether the load of a single shard exceeds the target of a broker. */
 export function shardHot({ cluster, pools }: ConditionInput): ConditionResult {
   const type = 'ShardHot';
   const shards = pools.flatMap(({ scale }) => scale?.hot ?? []);
@@ -367,13 +367,16 @@ export function draining({ pools }: ConditionInput): ConditionResult {
   return { type, status: 'True', reason: drains[0]!.cause, message };
 }
 
-/** The judgements for all conditions, before they are merged with the previous ones. */
+/** The results of all conditions, before they are merged with the previous status. */
 export type Verdicts = readonly ConditionResult[];
 
 /** The reasons of the other conditions if a cluster is in its desired state. */
 const GOOD = { Degraded: 'AsExpected', Available: 'BrokersReady', Progressing: 'Complete' };
 
-/** Whether nothing is wrong, missing or in progress. `kubectl wait`, Helm and GitOps tools rely on this condition. */
+/**
+ * Whether the cluster is healthy and in its desired state. `kubectl wait`, Helm and GitOps tools rely on this
+ * condition.
+ */
 function ready(judged: Verdicts): ConditionResult {
   const [why] = Object.entries(GOOD).flatMap(([type, good]) =>
     judged.filter((each) => each.type === type && each.reason !== good),
@@ -382,7 +385,7 @@ function ready(judged: Verdicts): ConditionResult {
   return { type: 'Ready', status: 'True', reason: 'Complete', message: 'all brokers work as the spec says' };
 }
 
-/** Judges all conditions. */
+/** Evaluates all conditions. */
 export function verdicts(situation: ConditionInput): Verdicts {
   const judged = [available, progressing, degraded, scalingActive, capacityStale, shardHot, draining].map(
     (judge) => judge(situation),

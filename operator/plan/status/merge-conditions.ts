@@ -12,17 +12,19 @@ export type ConditionType =
   | 'ShardHot'
   | 'Draining';
 
-/** The current judgement for a condition, before it is merged with the previous one. */
+/** The current result of a condition, before it is merged with the previous status. */
 export interface ConditionResult {
   readonly type: ConditionType;
   readonly status: Condition['status'];
   /** One word in CamelCase. */
   readonly reason: string;
-  /** The reason, and what to do. */
+  /** A human-readable explanation, with the remedy if there is one. */
   readonly message: string;
 }
 
-/** The conditions to write. `lastTransitionTime` changes only with `status`. Conditions of others are kept. */
+/**
+ * The conditions to write. `lastTransitionTime` changes only with `status`. Conditions of other controllers are kept.
+ */
 export function mergeConditions(
   before: readonly Condition[],
   verdicts: readonly ConditionResult[],

@@ -35,8 +35,8 @@ interface Servers {
 }
 
 /**
- * Tells lost pods from pods that are starting, by comparing the pods with the previous status. The status is written
- * before a pod is drained or deleted, so a planned replacement has left `status.readyPods` by the time it stops.
+ * Distinguishes lost pods from starting pods by comparing with the previous status. The status is written before a pod
+ * is drained or deleted, so a planned replacement has left `status.readyPods` by the time it stops.
  */
 export function podHealth(
   cluster: BrokerCluster,

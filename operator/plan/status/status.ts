@@ -9,8 +9,7 @@ import type { ConditionInput } from './conditions.ts';
 import { formatTime } from '../format.ts';
 
 /**
- * Figures are updated only if they have changed by more than this share, because each write wakes everybody who
- * watches.
+ * Load metrics are updated only when they change by more than this fraction, because each write notifies all watchers.
  */
 const FIGURE_CHANGE = 0.2;
 
@@ -79,7 +78,7 @@ function figures(before: Figures, pools: readonly PoolPlan[]): Figures {
       before.tasksPerSecond,
       documents.reduce((sum, { tasksPerSecond }) => sum + tasksPerSecond, 0),
     ),
-    // A difference of less than ten points does not count.
+    // Ignore changes of less than ten percentage points.
     load: Math.abs(load - shown) < 0.1 ? before.load : `${Math.round(load * 100)}%`,
   };
 }
@@ -92,7 +91,7 @@ function pick({ agents, tasksPerSecond, load }: Figures): Figures {
   };
 }
 
-/** The previous figure if it is still about right, otherwise the new one with two digits. */
+/** The previous value if the change is small; otherwise the new value, rounded to two significant digits. */
 function calm(before: number | undefined, now: number): number {
   const rounded = Number(now.toPrecision(2));
   const value = Math.round(rounded);
