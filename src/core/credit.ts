@@ -1,7 +1,7 @@
-/** Added to the average number of tasks in flight, to find out whether the receiver would take more. */
+/** Added to the average number of tasks in flight, to probe whether the receiver can handle more. */
 const HEADROOM = 10;
 const MIN_WINDOW = 5;
-/** A stream without acknowledgements can't push back, and loses what was written to it when it breaks. */
+/** A stream without acknowledgements has no back-pressure, and loses its in-flight tasks when it breaks. */
 const MAX_UNACKNOWLEDGED = 100;
 const DEFAULT_BOUND = 4096;
 const DEFAULT_SMOOTHING_MS = 5_000;
@@ -17,11 +17,11 @@ export interface CreditOptions {
 }
 
 /**
- * Decides how many tasks a receiver may have in flight: the average number so far plus 10, but at least 5, and at most
- * `bound`, or 100 without acknowledgements.
+ * An adaptive window: how many tasks a receiver may have in flight. The window is the moving average plus 10, but at
+ * least 5, and at most `bound`, or 100 without acknowledgements.
  *
- * If the window is what holds the receiver back, the average stays close to it, so the window grows by up to 10 at a
- * time until the receiver sets the pace.
+ * While the window is the bottleneck, the average stays close to it, so the window grows by up to 10 at a time until
+ * the receiver becomes the bottleneck.
  */
 export class CreditWindow {
   private readonly bound: number;

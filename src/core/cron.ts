@@ -9,12 +9,12 @@ export interface Repeat {
 }
 
 const MAX_CRON = 256;
-/** An expression that does not come within these years is a mistake, such as 30 February. */
+/** An expression with no occurrence within this many years is a mistake, such as 30 February. */
 const YEARS = 10;
 
 /**
- * The times of a {@link Repeat}, in Unix milliseconds. When clocks are set forward, a time of day that is left out is
- * made up for right after; when they are set back, one that comes twice counts once.
+ * The occurrences of a {@link Repeat}, in Unix milliseconds. A time that is skipped when daylight saving time begins
+ * occurs right after the change. A time that is repeated when it ends occurs once.
  */
 export class CronSchedule {
   private readonly cron: Cron;
@@ -24,21 +24,21 @@ export class CronSchedule {
     this.cron = parse(repeat);
   }
 
-  /** The first time after `time`; `Infinity` if there is none. */
+  /** The first occurrence after `time`, or `Infinity`. */
   next(time: number): number {
     return this.cron.nextRun(moment(time))?.getTime() ?? Infinity;
   }
 
-  /** The last time up to `time`; 0 if there is none. */
+  /** The last occurrence at or before `time`, or 0. */
   last(time: number): number {
     return this.cron.previousRuns(1, moment(Math.floor(time) + 1))[0]?.getTime() ?? 0;
   }
 }
 
 /**
- * Returns the first time after `now`.
+ * Validates a {@link Repeat} and returns its first occurrence after `now`.
  *
- * @throws HubError `invalid` if it can't be read or has no time in the next ten years, naming the part of `field`.
+ * @throws HubError `invalid` if it is malformed or has no occurrence in the next ten years, naming the part of `field`.
  */
 export function checkRepeat(repeat: Repeat, now: number, field: string): number {
   const { cron, timeZone } = repeat;
@@ -55,7 +55,7 @@ export function checkRepeat(repeat: Repeat, now: number, field: string): number 
   } catch (cause) {
     throw invalid(at, (cause as Error).message.replace(/^Cron\w*: /, ''));
   }
-  if (!next) throw invalid(at, 'does not come in the next ten years');
+  if (!next) throw invalid(at, 'has no occurrence in the next ten years');
   return next.getTime();
 }
 
@@ -64,18 +64,18 @@ export function runId(schedule: string, due: number): string {
   return `${schedule}@${moment(due).toISOString().slice(0, 19)}Z`;
 }
 
-/** The id of the schedule of a run, given the id of the run; otherwise the id itself. */
+/** The schedule id in a run id. Any other id is returned unchanged. */
 export function scheduleOf(id: string): string {
   return id.replace(/@\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/, '');
 }
 
-/** croner also reads dates, which come once, and takes `?` for the moment at which it reads it. */
+/** Excludes what croner accepts beyond cron: one-off dates, and `?`, which it replaces with the time of parsing. */
 const FORM = /^\s*(@\w+|[^\s?]+(\s+[^\s?]+){4,5})\s*$/;
 const HOW = 'must have five fields (minute, hour, day, month, weekday), or six with seconds first';
 
 /**
- * The expression for the years around this one. Without them, croner would look for what never comes up to the year
- * 10000, which takes 50 ms.
+ * Restricts the expression to the years around `year`. Otherwise croner would search up to the year 10000 for an
+ * expression that never matches, which takes 50 ms.
  */
 function soon(cron: string, year: number): string {
   const fields = cron.trim().split(/\s+/);
@@ -93,6 +93,6 @@ function invalid(field: string, what: string): HubError {
 }
 
 function moment(ms: number): Date {
-  // eslint-disable-next-line no-restricted-globals -- this does not ask what time it is
+  // eslint-disable-next-line no-restricted-globals -- a conversion, which does not read the clock
   return new Date(ms);
 }

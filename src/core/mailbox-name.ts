@@ -2,17 +2,17 @@ import { HubError } from '../std/errors.ts';
 import { fnv1a, fnv1aText } from '../std/hash/fnv1a.ts';
 
 /**
- * The kinds of mailboxes, which can be told from their ids:
+ * The kinds of mailboxes, identified by the form of their ids:
  *
- * | id                        | whose queue it is                                                 |
+ * | id                        | holds                                                             |
  * | ------------------------- | ----------------------------------------------------------------- |
- * | `planner`                 | an agent's; `planner@eu-west` also names its region               |
- * | `type:<task type>`        | a capability's, shared by competing workers                       |
+ * | `planner`                 | an agent's tasks; `planner@eu-west` also names its region         |
+ * | `type:<task type>`        | a capability's tasks, shared by competing workers                 |
  * | `reply:<agent>`           | the results for an agent                                          |
- * | `reply:<agent>#<session>` | the results for one session of an agent (a lane)                  |
- * | `dead:<mailbox>`          | the tasks of that mailbox that the broker gave up on              |
+ * | `reply:<agent>#<session>` | the results for one session of an agent (a reply queue)           |
+ * | `dead:<mailbox>`          | the dead letters of that mailbox                                  |
  * | `dead:reply:<mailbox>`    | the kept results of finished tasks of that mailbox                |
- * | `*`                       | nobody's: it stands for every agent that is listening (broadcast) |
+ * | `*`                       | nothing: it addresses every listening agent (broadcast)           |
  */
 export type Mailbox =
   | { readonly kind: 'agent'; readonly agent: string }
@@ -40,7 +40,7 @@ const DEAD_BYTES = new TextEncoder().encode(DEAD);
 const TYPE_BYTES = new TextEncoder().encode(TYPE);
 const SESSION_BYTE = SESSION_MARK.charCodeAt(0);
 
-/** The mailbox for the results of an agent, or the lane for those of one session. */
+/** The mailbox for the results of an agent, or the reply queue of one of its sessions. */
 export function replyMailbox(agent: string, session?: string): string {
   return session === undefined ? REPLY + agent : REPLY + agent + SESSION_MARK + session;
 }
@@ -65,7 +65,7 @@ export function keptMailbox(mailbox: string): string {
   return KEPT + mailbox;
 }
 
-/** The mailbox that dead letters, or the tasks of kept results, were in when they were alive. Any other is its own. */
+/** The original mailbox of a mailbox of dead letters or kept results. Any other mailbox is returned unchanged. */
 export function sourceMailbox(mailbox: string): string {
   if (!mailbox.startsWith(DEAD)) return mailbox;
   return mailbox.slice(mailbox.startsWith(KEPT) ? KEPT.length : DEAD.length);
@@ -89,8 +89,8 @@ export function regionOf(agent: string): string {
 }
 
 /**
- * The agent or capability that a mailbox belongs to, and in whose shard it therefore lives: `dead:reply:planner#7` →
- * `planner`, `dead:type:ocr` → `type:ocr`.
+ * The agent or capability that a mailbox belongs to, which determines its shard: `dead:reply:planner#7` → `planner`,
+ * `dead:type:ocr` → `type:ocr`.
  */
 export function routingKey(mailbox: string): string {
   const start = homeStart(mailbox);
@@ -100,7 +100,7 @@ export function routingKey(mailbox: string): string {
 /** The shard that holds a mailbox, from 0 to `shards - 1`: FNV-1a-32 of its {@link routingKey}, modulo `shards`. */
 export function shardOf(mailbox: string, shards: number): number {
   const start = homeStart(mailbox);
-  // `| 0` makes it a small integer. V8 would store the remainder of a large number as an object of its own.
+  // `| 0` yields a small integer. V8 would otherwise box the remainder of a large number on the heap.
   return (fnv1aText(mailbox, start, homeEnd(mailbox, start)) % shards) | 0;
 }
 
@@ -213,7 +213,7 @@ function homeStart(mailbox: string): number {
 
 function homeEnd(mailbox: string, start: number): number {
   const isReply = start >= REPLY.length && mailbox.startsWith(REPLY, start - REPLY.length);
-  // A capability may be called c#.
+  // A capability name may contain `#`, as in `c#`.
   if (!isReply || mailbox.startsWith(TYPE, start)) return mailbox.length;
   const mark = mailbox.indexOf(SESSION_MARK, start);
   return mark < 0 ? mailbox.length : mark;

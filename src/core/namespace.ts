@@ -1,10 +1,10 @@
 import { BROADCAST, checkMailbox, deadMailbox, replyMailbox, capabilityMailbox } from './mailbox-name.ts';
 
 /*
- * A namespace is a part of a cluster whose agents, capabilities and tasks are invisible to the rest. Inside the
- * cluster, every name includes its namespace:
+ * A namespace is a part of a cluster whose agents, capabilities and tasks are invisible to the rest. Internally,
+ * every name is qualified with its namespace:
  *
- * | in its namespace  | inside the cluster     |
+ * | unqualified       | qualified              |
  * | ----------------- | ---------------------- |
  * | `planner@eu-west` | `acme␟planner@eu-west` |
  * | `type:ocr`        | `type:acme␟ocr`        |
@@ -19,7 +19,7 @@ import { BROADCAST, checkMailbox, deadMailbox, replyMailbox, capabilityMailbox }
 /** Separates a namespace from a name: the ASCII unit separator. */
 export const NAMESPACE_MARK = '\u001f';
 
-/** The namespace of everything that was not given one. */
+/** The namespace of every name that has no explicit one. */
 export const DEFAULT_NAMESPACE = '';
 
 /** The default namespace as users write it. */
@@ -27,7 +27,7 @@ export const DEFAULT_NAMESPACE_WORD = 'default';
 
 const NAMESPACE = /^[a-z0-9]([-a-z0-9_.]{0,61}[a-z0-9])?$/;
 
-/** Says what a valid namespace looks like, for error messages. */
+/** Describes a valid namespace, for error messages. */
 export const NAMESPACE_ADVICE =
   'a namespace has 1 to 63 lower-case letters, digits and inner "-", "_" and ".", and is not "default" or "other"';
 
@@ -39,14 +39,14 @@ export function isNamespace(text: string): boolean {
   return NAMESPACE.test(text) && text !== DEFAULT_NAMESPACE_WORD && text !== 'other';
 }
 
-/** The name inside the cluster for a mailbox or an agent of that namespace. `name` must not include a namespace yet. */
+/** Adds the namespace to the name of a mailbox or an agent. `name` must be unqualified. */
 export function qualified(namespace: string, name: string): string {
   if (namespace === DEFAULT_NAMESPACE) return name;
   const start = prefixEnd(name);
   return name.slice(0, start) + namespace + NAMESPACE_MARK + name.slice(start);
 }
 
-/** The namespace of a name inside the cluster. */
+/** The namespace of a qualified name. */
 export function namespaceOf(name: string): string {
   const mark = name.indexOf(NAMESPACE_MARK);
   return mark < 0 ? DEFAULT_NAMESPACE : name.slice(namespaceStart(name, mark), mark);
@@ -58,23 +58,23 @@ export function bareName(name: string): string {
   return mark < 0 ? name : name.slice(0, namespaceStart(name, mark)) + name.slice(mark + 1);
 }
 
-/** Whether a name inside the cluster belongs to that namespace. */
+/** Whether a qualified name belongs to the namespace. */
 export function isIn(namespace: string, name: string): boolean {
   if (namespace === DEFAULT_NAMESPACE) return !name.includes(NAMESPACE_MARK);
   return namespaceOf(name) === namespace;
 }
 
-/** The name that stands for all agents in the same namespace as `name`. */
+/** The broadcast mailbox of the namespace that `name` belongs to. */
 export function broadcastBeside(name: string): string {
   return name.includes(NAMESPACE_MARK) ? qualified(namespaceOf(name), BROADCAST) : BROADCAST;
 }
 
-/** Whether a name inside the cluster stands for all agents of its namespace. */
+/** Whether a qualified name is the broadcast mailbox of its namespace. */
 export function isBroadcast(name: string): boolean {
   return name === BROADCAST || (name.endsWith(NAMESPACE_MARK + BROADCAST) && bareName(name) === BROADCAST);
 }
 
-/** Like `checkMailbox`, but for a name inside the cluster. */
+/** Like `checkMailbox`, but for a qualified name. */
 export function checkQualified(name: string, field: string): void {
   checkMailbox(bareName(name), field);
 }

@@ -2,7 +2,7 @@ import { Glob } from '../std/glob.ts';
 import { bareName } from './namespace.ts';
 import { laneOf } from './placement/rules.ts';
 
-/** A limit on the pace of each matching mailbox. */
+/** A concurrency limit or rate limit on each matching mailbox. */
 export interface Throttle {
   /** A glob over mailboxes: `type:gpt-*`, `billing`. */
   readonly mailboxes: string;
@@ -12,7 +12,7 @@ export interface Throttle {
   readonly perMs: number;
 }
 
-/** All limits on one mailbox together. */
+/** The combined limits of one mailbox. */
 export interface Pace {
   /** How many tasks may run at a time. */
   readonly running: number;
@@ -32,8 +32,8 @@ export class Throttles {
   }
 
   /**
-   * The pace of a mailbox, or `undefined` if it has no limit. Replies never have one. Mailboxes with the same name in
-   * different namespaces, and the lanes of a split capability, each have the full limit.
+   * The limits of a mailbox, or `undefined` if it has none. Replies are never throttled. Mailboxes with the same name
+   * in different namespaces, and the partitions of a capability, each have the full limit.
    */
   of(mailbox: string): Pace | undefined {
     const bare = bareName(mailbox);
@@ -49,8 +49,8 @@ export class Throttles {
 }
 
 /**
- * Remembers recent starts, so that no more than `most` happen in any `perMs` milliseconds. Times must come from a clock
- * that is never set.
+ * A sliding-window rate limiter: at most `max` starts in any `perMs` milliseconds. Times must come from a monotonic
+ * clock.
  */
 export class Starts {
   private readonly most: number;
@@ -76,7 +76,7 @@ export class Starts {
     return times.length - this.from;
   }
 
-  /** Records that something has started. */
+  /** Records a start. */
   add(now: number): void {
     if (this.from * 2 > this.times.length) {
       this.times.splice(0, this.from);

@@ -14,13 +14,13 @@ import type { Journal } from './journal.ts';
 const FANOUT = 4000;
 
 /**
- * Who a broadcast reaches in a shard: the agents of each namespace with an attachment. They are noted as they come and
- * go, so that a namespace pays for its own agents only.
+ * The recipients of broadcasts in a shard: the attached agents, indexed by namespace, so that a broadcast costs time
+ * only for the agents of its own namespace.
  */
 export class Audience {
   private readonly state: ShardState;
   private readonly subscriptions: Subscriptions<Consumer>;
-  /** Mailboxes of agents. */
+  /** The mailboxes of attached agents. */
   private readonly byNamespace = new Map<string, Set<number>>();
 
   constructor(state: ShardState, subscriptions: Subscriptions<Consumer>) {
@@ -28,7 +28,7 @@ export class Audience {
     this.subscriptions = subscriptions;
   }
 
-  /** Call this when an attachment to the mailbox has come or gone, while the mailbox exists. */
+  /** Call after an attachment to the mailbox was added or removed, while the mailbox still exists. */
   review(mailbox: number): void {
     const name = this.state.mailboxes.name(mailbox);
     if (name.startsWith('type:') || name.startsWith('reply:')) return;
@@ -41,17 +41,17 @@ export class Audience {
     else this.byNamespace.set(namespace, new Set([mailbox]));
   }
 
-  /** The number of agents that a broadcast in that namespace reaches at most, whatever its type. */
+  /** The maximum number of agents that a broadcast in the namespace reaches, whatever its type. */
   size(namespace: string): number {
     return this.byNamespace.get(namespace)?.size ?? 0;
   }
 
-  /** The namespaces with agents. */
+  /** The namespaces that have attached agents. */
   get namespaces(): Iterable<string> {
     return this.byNamespace.keys();
   }
 
-  /** Gives a copy of the broadcast to all of them that take its type. */
+  /** Writes a copy of the broadcast for each agent that accepts its type. */
   fanOut(slot: number, journal: Journal): void {
     const { state, subscriptions } = this;
     const { tasks, batches, mailboxes, types } = state;
@@ -61,7 +61,7 @@ export class Audience {
       if (subscriptions.serves(id, type)) names.push(mailboxes.name(id));
     const bytes = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;
-    // `slice` on a Buffer would not copy, and the record must stay as it is in the log.
+    // `slice` on a Buffer would not copy, and the record must not be modified.
     const entry = Uint8Array.from(bytes.subarray(offset, offset + entryLength(bytes, offset)));
     entry[10] = entry[10]! | Flag.once;
     for (let first = 0; first < names.length; first += FANOUT) {
@@ -82,34 +82,33 @@ export interface BroadcastsOptions {
   readonly agenda: TaskTimers;
   /** See `OwnerOptions.graceMs`. */
   readonly graceMs: number;
-  /** See `OwnerOptions.strangersUntil`. */
+  /** See `OwnerOptions.recoveryGraceUntil`. */
   readonly strangersUntil: () => number;
 }
 
-/** Fans out broadcasts, each as soon as its recipients have had the time to attach, which is long after a restart. */
+/** Fans out broadcasts once their recipients have had time to attach, which takes a grace period after a restart. */
 export class Broadcasts {
   private readonly options: BroadcastsOptions;
   private isOpen = false;
-  /** Those that have arrived before it was {@link open}. */
+  /** The slots of broadcasts that arrived before {@link open}. */
   private early: number[] = [];
 
   constructor(options: BroadcastsOptions) {
     this.options = options;
   }
 
-  /** Call this when sessions have said where they are attached. */
+  /** Call when sessions have reported their attachments. */
   open(now: number): void {
     this.isOpen = true;
     for (const slot of this.early.splice(0)) if (this.waits(slot)) this.fanOut(slot, now);
   }
 
-  /** A broadcast has arrived. */
   arrived(slot: number, now: number): void {
     if (this.isOpen) this.fanOut(slot, now);
     else this.early.push(slot);
   }
 
-  /** A broadcast that was found in the log has waited for `graceMs`, so that its recipients could come back. */
+  /** Call when a replayed broadcast has waited `graceMs` for its recipients to reconnect. */
   waited(slot: number, now: number): void {
     const { agenda, graceMs, strangersUntil } = this.options;
     const until = strangersUntil();
@@ -117,7 +116,7 @@ export class Broadcasts {
     else agenda.after(slot, Math.min(until - now, graceMs));
   }
 
-  /** Whether the slot still holds a broadcast that is to be fanned out. */
+  /** Whether the slot still holds a broadcast that has not been fanned out. */
   private waits(slot: number): boolean {
     const { state, kind } = this.options.state.tasks;
     const isDecided = this.options.decisions.decided[slot] !== PendingTransition.nothing;

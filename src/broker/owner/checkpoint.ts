@@ -4,14 +4,15 @@ import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
 import type { CheckpointPart } from '../../wire/records/owner-record.ts';
 
 /**
- * What cutting the log would forget, as of a sequence number: known ids, duplicates, marks of the outbox, requesters.
+ * The state that truncation would lose, as of a sequence number: the deduplication window, undropped duplicates, the
+ * outbox's high-water marks and the pending replies.
  */
 export interface Checkpoint {
   readonly sequence: number;
-  /** Tasks that were alive then are in this record or later ones. */
+  /** The tasks that were live at `sequence` are in this record or later ones. */
   readonly cut: number;
   readonly ring: Uint8Array;
-  /** Order and tag of duplicates that have arrived and are not dropped yet. */
+  /** Order and tag of the duplicates that have no `drop` operation yet. */
   readonly undropped: readonly (readonly [number, number])[];
   readonly forwarded: readonly number[];
   readonly received: readonly number[];
@@ -19,16 +20,16 @@ export interface Checkpoint {
   readonly answered: readonly (readonly [string, Awaited])[];
 }
 
-/** About how many bytes a checkpoint of the state would have now. */
+/** The approximate size of a checkpoint of the current state, in bytes. */
 export function checkpointBytes({ dedup, awaiting, answered }: ShardState): number {
   return dedup.size * 17 + (awaiting.size + answered.size) * 100;
 }
 
 /**
- * Writes a checkpoint of the current state to an empty writer, and returns it. It is valid until the next write:
- * `f64 sequence | f64 cut | u32 length, ring | u32 count, (f64 order, u32 tag) of each duplicate |
- * u16 shards, f64 forwarded, f64 received of each | u32 count, (id, mailbox, type, requester) of each awaited result`.
- * Results that have already come are in the last list, too, without a requester.
+ * Writes a checkpoint of the current state to an empty writer. The returned bytes are valid until the next write:
+ * `f64 sequence | f64 floor | u32 length, ring | u32 count, (f64 order, u32 tag) of each duplicate |
+ * u16 shards, f64 forwarded, f64 received of each | u32 count, (id, mailbox, type, requester) of each pending reply`.
+ * Tasks that already have their result are in the last list too, without a requester.
  */
 export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): Uint8Array {
   const { dedup } = state;
@@ -59,7 +60,7 @@ export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): U
   return writer.written();
 }
 
-/** Reads the beginning of a checkpoint; `bytes` may be only a part of it. Throws a RangeError if that is too short. */
+/** Reads the head of a checkpoint from its first part. Throws a RangeError if `bytes` is too short. */
 export function readCheckpointHead(bytes: Uint8Array): Pick<Checkpoint, 'sequence' | 'cut'> {
   const reader = new ByteReader(bytes);
   return { sequence: reader.f64(), cut: reader.f64() };
@@ -87,13 +88,12 @@ export function readCheckpoint(bytes: Uint8Array): Checkpoint {
 }
 
 /**
- * Joins the parts of a checkpoint, which are in several records. The beginning of another one discards an unfinished
- * one.
+ * Reassembles a checkpoint that spans several records. The first part of a new checkpoint discards an incomplete one.
  */
 export class CheckpointParts {
   private parts: Uint8Array[] = [];
 
-  /** Whether there are some parts, but not all. */
+  /** Whether a checkpoint is incomplete. */
   get begun(): boolean {
     return this.parts.length > 0;
   }
@@ -109,7 +109,6 @@ export class CheckpointParts {
     return undefined;
   }
 
-  /** Discards the parts. */
   clear(): void {
     this.parts = [];
   }

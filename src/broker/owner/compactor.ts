@@ -8,7 +8,7 @@ import { checkpointBytes as sizeOfCheckpoint, writeCheckpoint } from './checkpoi
 import { PendingTransition } from './uncommitted.ts';
 import type { Owner } from './owner.ts';
 
-/** How long things are kept that nobody asks for, in milliseconds, and how many in each mailbox. */
+/** How long unclaimed tasks, results and dead letters are kept, in milliseconds, and how many per mailbox. */
 export interface Retention {
   readonly taskMs: number;
   readonly resultMs: number;
@@ -17,12 +17,12 @@ export interface Retention {
   readonly resultsPerMailbox: number;
 }
 
-/** The settings that limit how many are kept in a mailbox. */
+/** The settings that limit the number of entries in a mailbox. */
 type CountLimit = 'deadPerMailbox' | 'resultsPerMailbox';
 
-/** When each part of the upkeep is worth its cost, and how much one turn does. */
+/** The thresholds at which checkpoints and copies are worth their cost, and the amount of work per step. */
 export interface CompactionPolicy {
-  /** Number of slots that one turn looks at. This takes less than a millisecond. */
+  /** Number of slots that one retention pass scans. The default takes less than a millisecond. */
   readonly sweep: number;
   /**
    * A checkpoint is worth writing when the log has grown by this many bytes since the last one, and by
@@ -30,26 +30,26 @@ export interface CompactionPolicy {
    */
   readonly checkpointBytes: number;
   readonly checkpointShare: number;
-  /** Survivors are copied forward when records waste at least this many bytes, and at least as many as are alive. */
+  /** Live entries are copied forward when the garbage in the log reaches this many bytes, and the live bytes. */
   readonly wasteBytes: number;
-  /** Number of bytes that one turn copies. */
+  /** Number of bytes that one step copies. */
   readonly copyBytes: number;
-  /** Number of bytes of a checkpoint in one record. New tasks have to wait until such a record is on the disk. */
+  /** Number of bytes of a checkpoint in one record. New tasks wait until such a record is on disk. */
   readonly partBytes: number;
-  /** A log that asks for time between its truncations does not get it once it has grown by this many bytes. */
+  /** `Log.truncateEveryMs` is ignored once the log has grown by this many bytes. */
   readonly restBytes: number;
 }
 
-/** With more duplicates than this that are not dropped yet, a checkpoint would be too large for a record. */
+/** With more undropped duplicates than this, a checkpoint would be too large for a record. */
 const UNDROPPED = 50_000;
 
-/** When the log is almost full, copies are worth writing if they save this part of it: 1/16. */
+/** When the log is almost full, copies are worth writing if they save 1/16 of it. */
 const URGENT_SHARE = 16;
-/** About how many bytes an owner record has beside its operations. */
+/** The approximate size of an owner record without its operations. */
 const HEAD_BYTES = 64;
-/** Each round of copies takes this part of what is alive: 1/4. */
+/** Each round copies 1/4 of the live bytes. */
 const ROUNDS = 4;
-/** A log gets no time between its truncations if this part of its store is taken: 1/4. */
+/** `Log.truncateEveryMs` is ignored once 1/4 of the log's capacity is used. */
 const REST_SHARE = 4;
 
 const USUAL: CompactionPolicy = {
@@ -63,10 +63,10 @@ const USUAL: CompactionPolicy = {
 };
 
 /**
- * What an owner does about once a second: it ends what has been kept too long, and keeps the log short.
+ * Keeps the log of a shard short.
  *
- * The log is cut below the oldest record that still holds something. Before that, a checkpoint repeats what the cut
- * would forget, and old survivors are copied forward, so that they don't prevent it.
+ * The log is truncated below the oldest record that is still needed. Before that, a checkpoint saves the state that
+ * truncation would lose, and old live entries are copied forward so that they don't pin their records.
  */
 export class Compactor {
   private readonly owner: Owner;
@@ -81,18 +81,18 @@ export class Compactor {
   private checkpointedIn: number | undefined;
   private cutAt = 0;
   private busy = false;
-  /** What is below this record is being copied forward, and then a checkpoint is due; 0: nothing is. */
+  /** The current round copies the records below this sequence number, then writes a checkpoint; 0 if none. */
   private copyBelow = 0;
-  /** The current rounds of copies cover the records below this one; 0: there are none. */
+  /** The current series of rounds covers the records below this sequence number; 0 if none. */
   private copyUntil = 0;
-  /** Bytes that these rounds have to write in addition to the tasks themselves. */
+  /** Bytes that the current series has written in addition to the tasks themselves. */
   private overhead = 0;
-  /** Bytes that are neither alive nor saved by more copies: the overhead of the last ones. */
+  /** Garbage that more copying can't reclaim: the overhead of the last series of rounds. */
   private residue = 0;
 
   /**
-   * @param buffers for checkpoints; empty at first, and shared by all shards. A checkpoint takes a megabyte, and new memory
-   *   of that size would stop the event loop for longer than writing it.
+   * @param buffers a pool of checkpoint buffers, initially empty and shared by all shards. A checkpoint takes a
+   * megabyte, and allocating that much would block the event loop for longer than writing it.
    */
   constructor(
     owner: Owner,
@@ -120,12 +120,12 @@ export class Compactor {
     this.compact(false);
   }
 
-  /** Call this while the log is filling up. It drops at once what it can do without, whether that pays or not. */
+  /** Call while the log is filling up. Compacts at once, even if the gain is small. */
   makeRoom(): void {
     if (this.owner.serving) this.compact(true);
   }
 
-  /** Number of bytes that the log will lose without any delivery of a task: results, and what has ended. */
+  /** Number of bytes that will leave the log without any task being delivered: results and garbage. */
   passing(): number {
     const { state, shard } = this.owner;
     const { bytes } = this.log.extent(shard);
@@ -140,8 +140,8 @@ export class Compactor {
   }
 
   /**
-   * Counts the periods in which the log wants one truncation, if it has such a wish. They begin at different times for
-   * different shards, so that these don't all hold up their appends at once.
+   * The number of the current `Log.truncateEveryMs` period, if the log limits its truncation rate. Periods are
+   * staggered across shards, so that truncations don't stall the appends of all shards at once.
    */
   private get period(): number | undefined {
     const { truncateEveryMs, shards } = this.log;
@@ -187,7 +187,7 @@ export class Compactor {
     if (crowded.size > 0) this.thin(crowded, now);
   }
 
-  /** Deletes the oldest in each of these mailboxes until there are only as many as the setting allows. */
+  /** Deletes the oldest entries of each of these mailboxes, down to its limit. */
   private thin(crowded: ReadonlyMap<number, CountLimit>, now: number): void {
     const { state, decisions, endings } = this.owner;
     const { tasks, deaths } = state;
@@ -214,11 +214,11 @@ export class Compactor {
   }
 
   /**
-   * Takes one step to shorten the log: a cut, or a checkpoint or copies that allow a further cut, if they pay.
+   * Takes one compaction step: truncates, then writes a checkpoint or copies that allow further truncation, if the gain
+   * is worth it.
    *
-   * Survivors are copied in rounds: those in the oldest records, then a checkpoint that releases these records, then
-   * the next ones. So a round only needs room for a part of what is alive, and the rounds end when the rest is not
-   * worth it.
+   * Live entries are copied in rounds: those in the oldest records, then a checkpoint that releases these records, and
+   * so on. So a round needs room for only a part of the live bytes, and the rounds stop when the rest is not worth it.
    */
   private compact(urgent: boolean): void {
     if (this.busy || !this.owner.serving) return;
@@ -231,7 +231,7 @@ export class Compactor {
     }
     const extent = this.log.extent(shard);
     const { known } = this;
-    // The contents of the last checkpoint are not wasted, and copying tasks does not reduce them.
+    // The last checkpoint is not garbage, and copying tasks does not shrink it.
     const waste = extent.bytes - state.bytes - known;
     const least = urgent ? extent.bytes / URGENT_SHARE : Math.max(wasteBytes, state.bytes);
     this.residue = Math.min(this.residue, Math.max(0, waste));
@@ -240,7 +240,7 @@ export class Compactor {
     const lives = oldest === NONE ? Infinity : state.batches.sequence(oldest);
     const copied = this.copyBelow > 0 && lives >= this.copyBelow;
     const gained = this.owner.appliedBytes - this.checkpointedAt;
-    // Between copies, a checkpoint would stand above them and stay. So there it is only written for other reasons.
+    // A checkpoint in the middle of a round would follow copies that stay, and so stay too. Raise its threshold.
     const copying = this.copyBelow > 0;
     const share = copying ? Math.max(checkpointShare, 4) : checkpointShare;
     const pays =
@@ -249,7 +249,7 @@ export class Compactor {
       (!copying && this.freed(extent) >= Math.max(wasteBytes, known * 4)) ||
       (!copying && isWorth && (urgent || waste >= known * 2));
     if (copied || !isWorth) this.copyBelow = 0;
-    // A checkpoint that does not allow a further cut would only delay the copies that do.
+    // A checkpoint that does not allow further truncation would only delay the copies that do.
     const helps = state.heldByCheckpoint && state.undropped.size <= UNDROPPED;
     if (pays && helps && (urgent || !this.isTooSoon)) {
       this.checkpointedAt = this.owner.appliedBytes;
@@ -258,7 +258,7 @@ export class Compactor {
       return this.checkpoint(urgent);
     }
     if (this.copyUntil > 0 && (!isWorth || (lives >= this.copyUntil && cut >= lives))) {
-      // Everything that was alive when the rounds began was copied, or enough of it.
+      // All entries that were live when the series began have been copied, or enough of them.
       this.copyUntil = 0;
       this.residue = Math.min(waste, this.overhead);
       return;
@@ -278,7 +278,7 @@ export class Compactor {
     );
   }
 
-  /** Writes what cutting the log would forget, in parts. */
+  /** Writes a checkpoint, one part per record. */
   private checkpoint(urgent: boolean): void {
     const { partBytes } = this.thrift;
     const buffer = this.buffers.pop() ?? new ByteWriter();
@@ -307,20 +307,20 @@ export class Compactor {
     write(0);
   }
 
-  /** Writes before all new decisions. No other step begins before {@link done}. */
+  /** Writes ahead of all new transitions. No other step begins before {@link endStep}. */
   private write(write: (record: OwnerRecordWriter) => void, written: () => void): void {
     this.busy = true;
     this.owner.journal.prologue(write, written);
   }
 
-  /** Ends a step. If it is urgent, takes the next one at once. */
+  /** Ends a step. In urgent mode, schedules the next one at once. */
   private done(urgent: boolean): void {
     this.busy = false;
     // The record is applied right after this.
     if (urgent) this.clock.soon(() => this.compact(true));
   }
 
-  /** The record below which the oldest survivors have this many bytes together. */
+  /** The sequence number below which the oldest live entries add up to `budget` bytes. */
   private nextRound(budget: number): number {
     const { batches, tasks } = this.owner.state;
     let bytes = 0;
@@ -332,7 +332,7 @@ export class Compactor {
     return this.copyUntil;
   }
 
-  /** Number of bytes that the log could lose after a checkpoint, if all records were equally long. */
+  /** Estimates how many bytes could be truncated after a checkpoint, assuming records of equal size. */
   private freed({ first, last, bytes }: Extent): number {
     const { batches, outbox, ownerSequence } = this.owner.state;
     const oldest = batches.oldest();
@@ -355,7 +355,7 @@ export class Compactor {
     }
     const written = record.length - before + HEAD_BYTES;
     this.overhead += written - bytes;
-    // This is no reason for a checkpoint, which would not repeat it.
+    // Copies don't count as growth: a checkpoint would contain nothing new about them.
     this.checkpointedAt += written;
   }
 

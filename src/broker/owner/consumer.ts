@@ -9,38 +9,35 @@ import type { LeaseName } from '../../wire/native/lease.ts';
 const SMOOTHING_MS = 500;
 
 /**
- * Where an owner delivers to: a session, whose client is connected to this broker or another one.
+ * The receiver of an owner's deliveries: a session whose client is connected to this broker or another one.
  *
- * An owner never waits for a sink. It passes over one that is not `ready`, which calls `Owner.resume` when it is ready
- * again.
+ * An owner never waits for a sink. It skips a sink that is not `ready`, and the sink must call `Owner.resume` when it
+ * is ready again.
  */
 export interface Sink {
   /** The session's id, 16 hexadecimal digits. */
   readonly session: string;
-  /** Raised with each connection of the session; 0 if its client can't resume it, as on the event bus. */
+  /** Incremented with each connection of the session; 0 if its client can't resume it, as on the event bus. */
   readonly incarnation: number;
-  /** For people: what the client calls itself. */
+  /** The client's self-reported name, for display. */
   readonly client: string;
   /** Whether more can be delivered through the attachment now. */
   ready(consumer: Consumer): boolean;
   deliver(delivery: Delivery): void;
-  /**
-   * The session keeps a lease from before this owner, or this sink, existed. All leases are passed in objects that are
-   * used again.
-   */
+  /** The session keeps a lease that predates this owner or this sink. All lease objects passed to a sink are reused. */
   leaseKept(lease: LeaseName): void;
   /** A lease of the session has ended. */
   leaseEnded(lease: LeaseName): void;
   /** The holder must stop working, because it no longer has the lease. */
   abort(lease: LeaseName, reason: string): void;
-  /** Passes on progress of a task that an agent of the session has asked for. Best effort. */
+  /** Forwards the progress of a task that an agent of the session requested. Best effort. */
   tell(progress: Progress): void;
 }
 
-/** Why a session is told to abort a lease that it lists but does not have. */
+/** The abort reason for a lease that a session reports but no longer holds. */
 export const NOT_YOURS = 'the task was given to another worker, or has ended';
 
-/** Progress of a task, on its way to the requester. */
+/** A progress report for the requester of a task. */
 export type Progress = MessageInitShape<typeof ProgressSchema>;
 
 /** The properties of an attachment. */
@@ -50,19 +47,19 @@ export interface ConsumerSpec {
   readonly number: number;
   readonly listener: boolean;
   readonly types: ReadonlySet<string>;
-  /** Only tasks with these ids; empty: all. For listeners. */
+  /** For listeners: the ids of the tasks to receive; empty means all. */
   readonly taskIds: ReadonlySet<string>;
-  /** The agent that it works for. */
+  /** The agent that the attachment works for. */
   readonly agent: string;
-  /** 0: adaptive. */
+  /** 0 means adaptive. */
   readonly window: number;
-  /** The largest window that it may get. */
+  /** The upper limit of the window. */
   readonly maxWindow: number;
   /** Unix milliseconds. */
   readonly attachedAt: number;
 }
 
-/** A window that follows the worker's speed. */
+/** A window that adapts to the worker's speed. */
 class Adaptive {
   private readonly credit: CreditWindow;
   private settled = 0;
@@ -79,10 +76,10 @@ class Adaptive {
     this.settled++;
     this.busyMs += tookMs;
     const elapsed = now - this.adaptedAt;
-    // The clock was set back. Waiting until it has caught up could take too long.
+    // The clock was set back. Start over instead of waiting for it to catch up.
     if (elapsed < 0) this.begin(now);
     if (this.settled < window || elapsed <= 0) return window;
-    // By Little's law. It can't have been much more than the window, unless the clock was set forward.
+    // Little's law. The result can't be much more than the window, unless the clock was set forward.
     this.credit.observe(Math.min(this.busyMs / elapsed, 2 * window), now);
     this.begin(now);
     return this.credit.window;
@@ -107,26 +104,31 @@ export class Consumer implements Attachment {
   readonly sink: Sink;
   readonly listener: boolean;
   readonly filtered: boolean;
-  /** The same attachment at the lane of its session, or at the reply mailbox if this is the one at the lane. */
+  /**
+   * A results attachment exists twice: at the agent's reply mailbox and at the session's reply queue. This is the other
+   * one.
+   */
   twin: Consumer | undefined;
   /**
-   * The tasks whose leases count in its window. Listing them costs every task some time, so that begins only when an
-   * attachment of its session is removed while it holds some.
+   * The tasks whose leases count in this window. Tracking them costs time per task, so it starts only when the session
+   * removes an attachment that holds leases.
    */
   slots: Set<number> | undefined;
   index = 0;
   next: this | undefined;
   previous: this | undefined;
-  /** Set when other listeners are ready for a copy and this one is not: whether they have waited long enough. */
+  /** Set when other listeners are ready for a copy and this one is not. `over` once they have waited long enough. */
   delay: { over: boolean } | undefined;
-  /** Has the window and its count for both twins. They are no object of their own, to save memory in a large crowd. */
+  /** The twin that stores the shared window and in-flight count. A separate object would cost memory per attachment. */
   private readonly first: Consumer;
   private size = 0;
   private held = 0;
-  /** Whether the window adapts. Becomes an object when the first task has ended, because most of a crowd are idle. */
+  /**
+   * Whether the window is adaptive. The object is created when the first task ends, because most attachments are idle.
+   */
   private adaptive: Adaptive | boolean = false;
 
-  /** `id` and `mailbox` are numbers that the owner has given, see `Owner.attach`. */
+  /** `id` and `mailbox` are assigned by the owner, see `Owner.attach`. */
   constructor(id: number, mailbox: number, spec: ConsumerSpec, twin?: Consumer) {
     this.id = id;
     this.mailbox = mailbox;
@@ -148,12 +150,12 @@ export class Consumer implements Attachment {
     return this.spec.types;
   }
 
-  /** How many tasks it may hold at a time, together with its twin. */
+  /** The maximum number of tasks in flight, shared with the twin. */
   get window(): number {
     return this.first.size;
   }
 
-  /** Sets the window that the client wants; 0: adaptive. */
+  /** Sets the window that the client requests; 0 means adaptive. */
   resize(window: number): void {
     const { first, spec } = this;
     if (window === 0 && first.adaptive !== false) return;
@@ -169,12 +171,12 @@ export class Consumer implements Attachment {
     this.first.held = tasks;
   }
 
-  /** How many more tasks it would take. */
+  /** The free credit, in tasks. */
   get free(): number {
     return Math.max(0, this.window - this.inFlight);
   }
 
-  /** Counts a task that has ended `tookMs` after its delivery. An adaptive window adapts. */
+  /** Counts a task that ended `tookMs` after its delivery, and updates an adaptive window. */
   settledOne(tookMs: number, now: number): void {
     const { first } = this;
     first.held--;

@@ -6,7 +6,7 @@ import type { Uncommitted } from './uncommitted.ts';
 /** The attachments of one session in a shard. */
 interface Attached {
   readonly consumers: Set<Consumer>;
-  /** Whether they list their leases, see `Consumer.slots`. */
+  /** Whether the attachments track their leases, see `Consumer.slots`. */
   listed: boolean;
 }
 
@@ -14,7 +14,7 @@ interface Attached {
 interface Loose {
   readonly key: string;
   readonly slots: Set<number>;
-  /** The agent of the last worker that had no room for them. */
+  /** The agent of the last worker that had no credit for these leases. */
   agent: string;
 }
 
@@ -29,11 +29,12 @@ export interface WindowsOptions {
 }
 
 /**
- * Knows the attachments of each session, and in whose window each lease counts.
+ * Tracks the attachments of each session, and in whose window each lease counts.
  *
- * That is the one through which it came. If that is gone, or was at a former owner, the lease is loose. A worker fills its
- * window with the loose leases of its session and mailbox before it gets anything new. A session may have thousands of
- * busy workers that all come or go at once, so none of this looks at all of them, or at all leases, for each.
+ * A lease counts in the window of the attachment that it was delivered through. If that attachment was removed, or
+ * existed at a former owner, the lease is unassigned. A worker fills its window with the unassigned leases of its
+ * session and mailbox before it gets new tasks. A session may attach or detach thousands of busy workers at once, so no
+ * operation scans all workers or all leases per attachment.
  */
 export class CreditWindows {
   private readonly options: WindowsOptions;
@@ -60,7 +61,9 @@ export class CreditWindows {
     this.fill(consumer);
   }
 
-  /** Removes an attachment. Returns the slots of its leases, which are loose now; `undefined` if it was not there. */
+  /**
+   * Removes an attachment. Returns the slots of its leases, which become unassigned, or `undefined` if it was unknown.
+   */
   detach(consumer: Consumer): readonly number[] | undefined {
     const { session } = consumer;
     const attached = this.sessions.get(session);
@@ -84,13 +87,13 @@ export class CreditWindows {
     worker.inFlight++;
   }
 
-  /** The lease is no longer the worker's. The caller gives it the credit back. */
+  /** Removes a lease from the worker's window. The caller restores the credit. */
   uncount(slot: number, worker: Consumer): void {
     this.options.decisions.holder[slot] = NONE;
     worker.slots?.delete(slot);
   }
 
-  /** Notes a lease of the session that came through none of its attachments. */
+  /** Adds a lease of the session that belongs to none of its attachments. */
   loosen(slot: number, session: string): void {
     const key = keyOf(session, this.options.tasks.mailbox[slot]!);
     let unassigned = this.unassigned.get(key);
@@ -99,7 +102,7 @@ export class CreditWindows {
     this.looseBySlot.set(slot, unassigned);
   }
 
-  /** The lease is not loose any more, if it was. */
+  /** Removes a lease from the unassigned ones, if it is among them. */
   forget(slot: number): void {
     const unassigned = this.looseBySlot.size > 0 ? this.looseBySlot.get(slot) : undefined;
     if (!unassigned) return;
@@ -108,12 +111,12 @@ export class CreditWindows {
     if (unassigned.slots.size === 0) this.unassigned.delete(unassigned.key);
   }
 
-  /** The agent that presumably works on a loose lease, or ''. */
+  /** The agent that presumably works on an unassigned lease, or ''. */
   agentOf(slot: number): string {
     return this.looseBySlot.get(slot)?.agent ?? '';
   }
 
-  /** Counts loose leases in the window of an attachment, as far as there is room. Returns false if they have filled it. */
+  /** Moves unassigned leases into the window of an attachment while it has credit. Returns false if they fill it. */
   fill(consumer: Consumer): boolean {
     if (this.unassigned.size === 0 || consumer.listener) return true;
     this.fillFromMailbox(consumer);

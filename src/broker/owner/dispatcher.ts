@@ -25,19 +25,19 @@ import type { TaskTraces } from '../ingress/tracing.ts';
 import type { PoisonDetector } from './poison-detector.ts';
 import type { NamespaceScheduler } from './namespace-scheduler.ts';
 
-/** Maximum number of tasks without a taker that one turn looks at, before others have theirs. */
+/** How many undeliverable tasks one dispatch scans before it yields to the event loop. */
 const LOOKED_AT = 4000;
-/** To ask a receiver whether it takes a task counts as this part of such a look. */
+/** The cost of checking one receiver, as a fraction of scanning one task. */
 const ASKING = 1 / 16;
-/** Maximum number of bytes that a mailbox gets in one turn of its namespace, before others have theirs. */
+/** How many bytes a mailbox delivers in one round of its namespace. */
 const SHARE = 64 * 1024;
-/** What a delivery costs beside the size of its task, in bytes. */
+/** The fixed cost of a delivery in addition to the size of its task, in bytes. */
 const LEAST = 256;
 
 /** How long ready listeners wait for one that is not ready, in milliseconds. */
 const PATIENCE_MS = 1000;
 
-/** How often to look whether there is a worker for a task, in milliseconds, if nobody would say so. */
+/** The polling interval for mailboxes whose workers may become eligible without an event, in milliseconds. */
 const LOOK_MS = 1000;
 
 /** Options of {@link Dispatcher}. */
@@ -53,9 +53,9 @@ export interface DispatcherOptions {
   readonly metrics: Metrics;
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
-  /** See `OwnerOptions.strangersUntil`. */
+  /** See `OwnerOptions.recoveryGraceUntil`. */
   readonly strangersUntil: () => number;
-  /** Whether tasks must wait because settling them could fill the log. Results need not. */
+  /** Whether tasks must wait because settling them could fill the log. Results are still delivered. */
   readonly starved: () => boolean;
   readonly throttling: Throttling;
   readonly trials: PoisonDetector;
@@ -66,28 +66,28 @@ export interface DispatcherOptions {
   readonly clock: Clock;
 }
 
-/** Matches tasks that can be delivered with the attachments that may get them, and delivers. */
+/** Matches deliverable tasks with eligible attachments, and delivers them. */
 export class Dispatcher {
-  /** Whether it has begun to deliver, and not ended. */
+  /** True between {@link open} and {@link close}. */
   isOpen = false;
   private readonly options: DispatcherOptions;
   /** Mailboxes that may have something to deliver. */
   private readonly dirty = new DirtySet();
-  /** Mailboxes from which nothing is delivered now. */
+  /** Mailboxes whose deliveries are on hold, see {@link holdUntilRequeued}. */
   private readonly held = new Set<number>();
   private readonly delivery = new Delivery();
   private isPaused = false;
   private running = false;
-  /** Whether tasks must wait, if that was already asked in this run. Asking takes 0.2 µs. */
+  /** Caches `options.deliveryBlocked()` for one run. The call takes 0.2 µs. */
   private starved: boolean | undefined;
   private now = 0;
-  /** Mailboxes that wait for the turn of their namespace, and the one whose turn it is. */
+  /** Mailboxes that wait for a round of their namespace, and the one whose round it is. */
   private readonly waiting = new Set<number>();
   private served = NONE;
-  /** Bytes delivered in this run, and how many may be before others have their turn. */
+  /** Bytes delivered in this run, and the limit after which the run yields. */
   private sent = 0;
   private most = Infinity;
-  /** Mailboxes to look at again after {@link LOOK_MS}. */
+  /** Mailboxes to dispatch again after {@link POLL_MS}. */
   private readonly watched = new Set<number>();
   private readonly isReady = (consumer: Consumer): boolean => consumer.sink.ready(consumer);
   private readonly takesMore = (worker: Consumer): boolean =>
@@ -99,12 +99,12 @@ export class Dispatcher {
     this.options = options;
   }
 
-  /** Call this when something has changed for the mailbox, so that {@link run} looks at it. */
+  /** Marks a mailbox as changed, so that the next {@link run} dispatches it. */
   mark(mailbox: number): void {
     this.dirty.add(mailbox);
   }
 
-  /** The attachment may take more: marks its mailbox, and the lanes that it may serve. */
+  /** Call when the attachment has more credit. Marks its mailbox and the orphaned reply queues that it may serve. */
   markFor(consumer: Consumer): void {
     const { mailbox } = consumer;
     const { lanes } = this.options;
@@ -112,13 +112,13 @@ export class Dispatcher {
     if (lanes.hasOrphans) for (const lane of lanes.takeOrphans(mailbox)) this.wake(lane);
   }
 
-  /** Marks the mailbox, and has its tasks of these types, or of all, looked at again if they were set aside. */
+  /** Marks the mailbox, and unparks its tasks of these types, or of all types. */
   wake(mailbox: number, types?: ReadonlySet<string>): void {
     this.options.ready.unpark(mailbox, types);
     this.dirty.add(mailbox);
   }
 
-  /** Looks again at tasks that nobody wanted, and at all lanes, because an attachment has come. */
+  /** Call after an attachment was added. Reconsiders the unwanted tasks and the reply queues of its mailbox. */
   receiversChanged(consumer: Consumer): void {
     const { ready, lanes } = this.options;
     ready.reconsider(consumer.mailbox);
@@ -129,13 +129,13 @@ export class Dispatcher {
     }
   }
 
-  /** Begins to deliver. By now, sessions have said what they hold, or have had the chance. */
+  /** Starts delivering. Sessions must have reported their leases, or have had the chance to. */
   open(): void {
     this.isOpen = true;
     this.lookAtAll();
   }
 
-  /** Delivers nothing any more. */
+  /** Stops delivering for good. */
   close(): void {
     this.isOpen = false;
   }
@@ -146,32 +146,32 @@ export class Dispatcher {
     if (!paused) this.lookAtAll();
   }
 
-  /** Whether it can deliver at this time. Mailboxes and workers may have their own reasons to wait. */
+  /** Whether the shard can deliver now. Individual mailboxes and workers may still have to wait. */
   delivers(now: number): boolean {
     return this.isOpen && !this.isPaused && this.options.standing.answered(now);
   }
 
-  /** Delivers what is in the mailbox, if anybody can take it now. */
+  /** Delivers what is deliverable in the mailbox. */
   look(mailbox: number): void {
     this.mark(mailbox);
     this.run(this.options.clock.now());
   }
 
-  /** Does the same, also with what was set aside. */
+  /** Like {@link poll}, including the parked tasks. */
   private lookAfresh(mailbox: number): void {
     this.wake(mailbox);
     this.run(this.options.clock.now());
   }
 
-  /** Looks at all mailboxes, because something outside the shard has changed. */
+  /** Dispatches all mailboxes, after a change outside the shard. */
   lookAtAll(): void {
     for (const mailbox of this.options.subscriptions.mailboxes()) this.mark(mailbox);
     this.lookAtLanes();
   }
 
   /**
-   * Gives results in lanes whose session is gone to other sessions of the agent. Call this now and then: nobody else
-   * notices that a session is gone if it was not attached.
+   * Delivers the results in the reply queues of ended sessions to other sessions of the agent. Call periodically: the
+   * owner is not notified of the end of a session that had no attachment.
    */
   lookAtLanes(): void {
     for (const lane of this.options.lanes.all()) this.wake(lane);
@@ -179,8 +179,8 @@ export class Dispatcher {
   }
 
   /**
-   * Delivers nothing from these mailboxes until the tasks that were just returned to them are in their old places. More
-   * returns do not prolong this, so that sessions that come and go all the time can't block a mailbox that they share.
+   * Holds deliveries from these mailboxes until the tasks that were just requeued are back in their positions. Further
+   * requeues don't extend the hold, so that flapping sessions can't block a shared mailbox.
    */
   holdUntilBack(mailboxes: ReadonlySet<number>): void {
     const { journal, catchUp, clock } = this.options;
@@ -202,11 +202,11 @@ export class Dispatcher {
     if (!this.delivers(now) || this.dirty.empty) return;
     const { standing, clock } = this.options;
     if (standing.confirmed) this.dispatchAll(now);
-    // Its owner may have been replaced without knowing, so the log must confirm first that it was not.
+    // The owner may have been replaced without noticing, so the log must confirm its ownership first.
     else standing.prove(() => this.run(clock.now()));
   }
 
-  /** Delivers at once, or in the turns of the namespaces. */
+  /** Dispatches the marked mailboxes at once, or in the rounds of their namespaces. */
   private dispatchAll(now: number): void {
     if (this.running) return;
     this.running = true;
@@ -216,7 +216,7 @@ export class Dispatcher {
     const together = this.options.turns.none;
     this.most = together ? Infinity : SHARE;
     this.dirty.drain(together ? this.dispatch : this.inTurn);
-    // The record may be large, and is not needed here any longer.
+    // Drop the reference to the record, which may be large.
     this.delivery.bytes = NO_BYTES;
     this.running = false;
   }
@@ -304,8 +304,8 @@ export class Dispatcher {
   };
 
   /**
-   * Looks at the mailbox again after a while: its workers may be free of suspects from other mailboxes by then, or have
-   * had the time to come back.
+   * Dispatches the mailbox again after a delay. By then its workers may have finished suspects from other mailboxes, or
+   * have had time to reconnect.
    */
   private lookAgain(mailbox: number): void {
     if (this.watched.has(mailbox)) return;
@@ -317,8 +317,9 @@ export class Dispatcher {
   }
 
   /**
-   * Whether a mailbox with these listeners may have had workers before a restart, who have not come back yet. What the
-   * listeners got would be done, and nobody would work on it. On the event bus, the listeners themselves do the work.
+   * Whether workers from before a restart may still reconnect to a mailbox that has only these listeners. A task that
+   * only listeners receive is finished, and no worker would ever get it. On the event bus, the listeners are the
+   * workers.
    */
   private mayGetWorkers(listeners: readonly Consumer[]): boolean {
     const { state, strangersUntil } = this.options;
@@ -370,7 +371,10 @@ export class Dispatcher {
     consumer.sink.deliver(delivery);
   }
 
-  /** Gives listeners beside workers a copy of a first delivery. Those that are not ready get none. */
+  /**
+   * Sends a copy of a first delivery to the listeners of a mailbox that has workers. Skips listeners that are not
+   * ready.
+   */
   private copyTo(listeners: readonly Consumer[], slot: number, type: string): void {
     const { state, metrics } = this.options;
     if (state.tasks.deliveries[slot]! > 0) return;
@@ -381,8 +385,8 @@ export class Dispatcher {
   }
 
   /**
-   * Gives a copy to the listeners that want the task, and ends it. Those that are not ready are waited for, and get
-   * none if that takes too long. Returns false if nobody gets a copy now.
+   * Sends a copy to the listeners that want the task, and finishes the task. Waits for listeners that are not ready,
+   * and skips them after a timeout. Returns false if no copy was sent.
    */
   private copyToAll(listeners: readonly Consumer[], slot: number, type: string): boolean {
     const { state, metrics, endings } = this.options;
@@ -416,7 +420,7 @@ export class Dispatcher {
     return late.some(({ delay }) => !delay!.over);
   }
 
-  /** Those of the listeners that want the task. */
+  /** The listeners that want the task. */
   private wanting(listeners: readonly Consumer[], slot: number, type: string): Consumer[] {
     let id: string | undefined;
     return listeners.filter((listener) => {

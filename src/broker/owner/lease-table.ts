@@ -15,7 +15,7 @@ import type { DecidedLease } from './pending-leases.ts';
 import type { PoisonDetector } from './poison-detector.ts';
 import { CreditWindows } from './credit-windows.ts';
 
-/** A lease with the sink of its holder, and the number of the attachment that it came through; 0: none. */
+/** A lease with the sink of its holder, and the number of the attachment that it was delivered through, or 0. */
 export interface HeldLease extends LeaseName {
   readonly sink: Sink;
   readonly attachment: number;
@@ -23,33 +23,32 @@ export interface HeldLease extends LeaseName {
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
-/** Numbers of deliveries, by the orders of their tasks. */
+/** Delivery numbers by task order. */
 export type Deliveries = ReadonlyMap<number, number>;
 
 /** Options of {@link LeaseTable}. */
 export interface HoldersOptions {
   readonly shard: number;
   readonly state: ShardState;
-  /** Contains the tasks that nobody holds. */
   readonly ready: ReadyQueues;
   readonly agenda: TaskTimers;
   readonly subscriptions: Subscriptions<Consumer>;
   readonly decisions: Uncommitted;
   readonly journal: Journal;
   readonly trials: PoisonDetector;
-  /** How long a session may hold a task that sets no limit itself, in milliseconds; 0: for ever. */
+  /** The run-time limit for tasks that set none, in milliseconds; 0 means unlimited. */
   readonly maxRunMs: number;
-  /** Called when a session keeps a task that it has, and that was in its mailbox according to the log. */
+  /** Called when a session reclaims a task that the log shows as queued. */
   readonly retaken: (slot: number) => void;
-  /** Called when the holder of a task is told to stop, before the task is let go. */
+  /** Called when the holder of a task is told to abort, before the lease is released. */
   readonly aborted: (slot: number) => void;
-  /** Called when the attachment holds one task less, and may get another one. */
+  /** Called when the attachment has regained credit. */
   readonly freed: (consumer: Consumer) => void;
-  /** Called when a task was let go. Others in its mailbox may have waited for that. */
+  /** Called when a lease was released. Other tasks in the mailbox may have waited for that. */
   readonly ended: (slot: number) => void;
 }
 
-/** Knows who holds which task of a shard, from the log and from decisions that are not in it yet. */
+/** Tracks who holds which task of a shard, combining the committed state with the uncommitted transitions. */
 export class LeaseTable {
   /** The epoch of new leases. */
   epoch = 0;
@@ -59,15 +58,15 @@ export class LeaseTable {
   private readonly subscriptions: Subscriptions<Consumer>;
   private readonly decisions: Uncommitted;
   private readonly lease: Mutable<LeaseName>;
-  /** Sinks of holders, by slot, if the attachment that the task came through was removed, or was at a former owner. */
+  /** The sinks of holders whose attachment was removed or existed at a former owner, by slot. */
   private readonly detached = new Map<number, Sink>();
-  /** The agents for which these holders work, as far as that is known. */
+  /** The agents that these detached holders work for, where known. */
   private readonly executors = new Map<number, string>();
-  /** By which epoch and slot their holders know leases from former epochs. */
+  /** For leases from former epochs: the epoch and slot in the lease id that the holder uses. */
   private readonly tokens = new Map<number, { readonly epoch: number; readonly slot: number }>();
-  /** Slots of tasks whose holders were lost and have come back, so that the log has their deliveries already. */
+  /** Slots of tasks whose lost holders have reconnected. The log already counts these deliveries. */
   private readonly resumed = new Set<number>();
-  /** Slots of tasks that are about to return to their mailboxes according to the log, and then to leave them again. */
+  /** Slots of reclaimed tasks whose requeue is still uncommitted. The new lease follows it in the log. */
   private readonly stayed = new Set<number>();
 
   constructor(options: HoldersOptions) {
@@ -84,7 +83,7 @@ export class LeaseTable {
     this.lease = { shard: options.shard, order: 0, tag: 0, delivery: 0, epoch: 0, slot: 0 };
   }
 
-  /** Gives the task to the worker. Returns the lease, in an object that is used again. */
+  /** Leases the task to the worker. The returned object is reused. */
   take(slot: number, worker: Consumer, now: number): LeaseName {
     const { decisions } = this;
     decisions.decided[slot] = PendingTransition.leasing;
@@ -96,7 +95,7 @@ export class LeaseTable {
     return lease;
   }
 
-  /** Notes that the holder of the task, which is a suspect, must get no other one for a while. */
+  /** Starts a probe: the holder of this suspect gets no other suspect for a while. */
   tryOut(slot: number): void {
     const session = this.holderOf(slot);
     const order = this.state.tasks.order[slot]!;
@@ -109,22 +108,22 @@ export class LeaseTable {
     });
   }
 
-  /** The tag of the task, if the lease still holds. */
+  /** The tag of the task, if the pending lease is still valid. */
   tagOf({ slot, order, delivery }: DecidedLease): number | undefined {
     const { tasks } = this.state;
     const holds = this.decisions.decided[slot] === PendingTransition.leasing && tasks.order[slot] === order;
     return holds && tasks.deliveries[slot]! + 1 === delivery ? tasks.tag[slot]! : undefined;
   }
 
-  /** What the session holds now: the number of the delivery by the order of the task. */
+  /** The deliveries that the session holds now. */
   deliveriesTo(session: string): Deliveries {
     const { order } = this.state.tasks;
     return new Map(this.heldBy(session).map((slot) => [order[slot]!, this.delivery(slot)]));
   }
 
   /**
-   * The session lists what it holds. Those of the `expected` deliveries that are not listed have never reached it;
-   * `giveBack` gets their slots. Returns the listed leases that the session no longer has.
+   * Reconciles the leases that a session reports with the table. `expected` deliveries that it does not report never
+   * reached it, and `requeue` gets their slots. Returns the reported leases that the session no longer holds.
    */
   reconcile(
     sink: Sink,
@@ -143,12 +142,12 @@ export class LeaseTable {
     const isExpected = (slot: number): boolean =>
       expected === 'all' || expected.get(this.state.tasks.order[slot]!) === this.delivery(slot);
     for (const slot of this.heldBy(sink.session)) if (!listed.has(slot) && isExpected(slot)) giveBack(slot);
-    // What it holds counts against the windows of its attachments, including those that were made before this.
+    // The reported leases count in the session's windows, including those of earlier attachments.
     if (listed.size > 0) for (const consumer of this.windows.of(sink.session)) this.windows.fill(consumer);
     return stale;
   }
 
-  /** Whether the session may keep a task that it says it holds. */
+  /** Decides whether the session may keep a lease that it reports, and restores the lease if so. */
   private believe(slot: number, sink: Sink, lease: LeaseName, now: number): boolean {
     const { tasks } = this.state;
     const decided = this.decisions.decided[slot]!;
@@ -162,16 +161,16 @@ export class LeaseTable {
     const isLost = isLeaving
       ? tasks.state[slot] === State.leased && !this.stayed.has(slot)
       : isBack && (tasks.flags[slot]! & Flag.lost) !== 0;
-    // The session was given up, and nobody has had the task since.
+    // The session was declared lost, and the task has not been delivered since.
     if (isLost && tasks.deliveries[slot] === lease.delivery) this.resumed.add(slot);
-    // Otherwise, the broker may have died after the delivery, before it wrote the lease.
+    // Otherwise the broker may have crashed between the delivery and writing the lease.
     else if (!isBack || tasks.deliveries[slot]! + 1 !== lease.delivery) return false;
     if (isLeaving) this.stayed.add(slot);
     this.retake(slot, sink, lease, now);
     return true;
   }
 
-  /** Gives a task that is in its mailbox back to the session that still works on it. */
+  /** Leases a queued task to the session that is still working on it. */
   private retake(slot: number, sink: Sink, lease: LeaseName, now: number): void {
     this.decisions.decided[slot] = PendingTransition.leasing;
     this.decisions.deliveredAt[slot] = now;
@@ -179,7 +178,7 @@ export class LeaseTable {
     this.windows.loosen(slot, sink.session);
     const { journal } = this.options;
     if (this.resumed.has(slot)) {
-      // Whatever is decided about the task from now on must come later in the log.
+      // Write the lease now: every further transition of the task must follow it in the log.
       journal.record.lease(sink.session, lease.order, lease.tag, slot, true);
       journal.touch();
     } else journal.lease(slot, lease.order, lease.delivery, sink.session, now);
@@ -189,8 +188,7 @@ export class LeaseTable {
   }
 
   /**
-   * Takes over a lease from the time before this owner. The running time starts anew, because the log does not say
-   * whether it was extended.
+   * Takes over a lease from a former owner. The run-time limit restarts, because the log does not record extensions.
    */
   inherit(slot: number, now: number): void {
     const { flags, notBefore } = this.state.tasks;
@@ -200,7 +198,7 @@ export class LeaseTable {
     if (flags[slot]! & Flag.suspect) this.tryOut(slot);
   }
 
-  /** Takes the task out of its mailbox. Its deadline is met, and its running time begins. */
+  /** Removes the task from the ready queues, cancels its deadline timer and starts its run-time limit. */
   private leave(slot: number): void {
     const { ready, agenda } = this.options;
     ready.remove(slot);
@@ -208,9 +206,7 @@ export class LeaseTable {
     this.limitRun(slot);
   }
 
-  /**
-   * If the running time of the task is limited, lets it end `runMs` from now; 0: the task's own limit, or the default.
-   */
+  /** Restarts the run-time limit, if the task has one. `runMs` 0 means the task's own limit, or the default. */
   private limitRun(slot: number, runMs = 0): void {
     const { flags, kind } = this.state.tasks;
     const isLimited = (flags[slot]! & Flag.runLimit) !== 0;
@@ -219,24 +215,24 @@ export class LeaseTable {
     this.options.agenda.after(slot, mostMs);
   }
 
-  /** Gives the session more time for a task. Throws HubError `precondition` if it does not hold it. */
+  /** Extends the run-time limit. Throws HubError `precondition` if the session does not hold the lease. */
   extend(lease: LeaseName, session: string, runMs: number): void {
     this.limitRun(this.held(lease, session), runMs);
   }
 
-  /** Notes by which name the session knows a lease that it holds, and where the session can be reached. */
+  /** Records the id by which the session knows a lease, and the session's sink. */
   private keep(slot: number, sink: Sink, { epoch, slot: former }: LeaseName): void {
     const known = this.leaseOf(slot);
     if (epoch !== known.epoch || former !== known.slot) this.tokens.set(slot, { epoch, slot: former });
-    // The session may have moved here from another broker. Then the known sink is an old one.
+    // The session may have moved here from another broker, in which case the recorded sink is stale.
     if (this.consumer(slot) || this.detached.get(slot) === sink) return;
     this.detached.set(slot, sink);
     sink.leaseKept(this.leaseOf(slot, this.issued(slot)));
   }
 
   /**
-   * Call this when it was decided what becomes of the task. Nobody holds it any more, and nobody gets it before the
-   * decision comes back from the log.
+   * Call when a transition of the task is pending. Ends its lease, and keeps it out of the ready queues until the
+   * transition is committed.
    */
   letGo(slot: number, now: number): void {
     const { ready, agenda } = this.options;
@@ -269,20 +265,20 @@ export class LeaseTable {
   }
 
   /**
-   * Call this when the log says that the task is back in its mailbox. Returns whether that is outdated, because its lost
-   * worker has come back since.
+   * Call when a requeue of the task is committed. Returns true, once, if the requeue is obsolete because the lost
+   * worker has reclaimed the task.
    */
   hasStayed(slot: number): boolean {
     return this.stayed.size > 0 && this.stayed.delete(slot);
   }
 
-  /** Call this when the slot is about to be free, or its task is back in its mailbox. */
+  /** Call when the slot is about to be freed, or its task has been requeued. */
   clear(slot: number): void {
     this.decisions.clear(slot);
     this.forget(slot);
   }
 
-  /** Tells the holder to stop, if it can be reached. */
+  /** Tells the holder to abort, if it is reachable. */
   abort(slot: number, reason: string): void {
     if (this.isHeld(slot)) this.options.aborted(slot);
     this.sink(slot)?.abort(this.leaseOf(slot), reason);
@@ -304,14 +300,14 @@ export class LeaseTable {
     return slot;
   }
 
-  /** Whether the end of the task has been decided. */
+  /** Whether the task has ended, even if that is not committed yet. */
   isOver(slot: number): boolean {
     return (
       this.decisions.decided[slot]! >= PendingTransition.ending || this.state.tasks.state[slot] === State.dead
     );
   }
 
-  /** Whether somebody holds the task, and nothing else has been decided. */
+  /** Whether a session holds the task, and no other transition is pending. */
   isHeld(slot: number): boolean {
     const decided = this.decisions.decided[slot];
     if (decided === PendingTransition.leasing) return true;
@@ -328,8 +324,8 @@ export class LeaseTable {
   }
 
   /**
-   * Whether the session holds the task under this lease. If the broker died before the log had a delivery, the next one
-   * has the same number. So the epoch is compared as well, if it is known which one the holder names.
+   * Whether the session holds the task under this lease. If a broker crashed before it logged a delivery, the next
+   * delivery has the same number. So the epoch is compared too, if the holder's epoch is known.
    */
   isHolder(slot: number, session: string, { delivery, epoch }: LeaseName): boolean {
     if (this.delivery(slot) !== delivery || this.holderOf(slot) !== session) return false;
@@ -345,7 +341,7 @@ export class LeaseTable {
     return this.isComing(slot) ? (this.detached.get(slot)?.session ?? '') : '';
   }
 
-  /** Since when somebody has held the task, in Unix milliseconds; 0: nobody does. */
+  /** When the current holder received the task, in Unix milliseconds; 0 if there is no holder. */
   since(slot: number): number {
     return this.isHeld(slot) ? this.decisions.deliveredAt[slot]! : 0;
   }
@@ -361,7 +357,7 @@ export class LeaseTable {
     return known ?? this.consumer(slot)?.spec.agent ?? this.windows.agentOf(slot);
   }
 
-  /** The agent for which the session takes tasks from the task's mailbox, or ''. */
+  /** The agent of the session's worker on the task's mailbox, or ''. */
   agentOf(session: string, slot: number): string {
     const mailbox = this.state.tasks.mailbox[slot];
     for (const one of this.windows.of(session))
@@ -388,7 +384,7 @@ export class LeaseTable {
     return tasks.deliveries[slot]! + (coming && !this.resumed.has(slot) ? 1 : 0);
   }
 
-  /** Whether the task was delivered, and the lease is not in the state yet. */
+  /** Whether the task was delivered and its lease is not committed yet. */
   private isComing(slot: number): boolean {
     return (
       this.decisions.decided[slot] === PendingTransition.leasing &&
@@ -397,7 +393,7 @@ export class LeaseTable {
   }
 
   private forget(slot: number): void {
-    // Nearly always, all of them are empty, and asking is faster than deleting.
+    // These are nearly always empty, and checking is faster than deleting.
     if (this.detached.size > 0) this.detached.delete(slot);
     if (this.executors.size > 0) this.executors.delete(slot);
     if (this.tokens.size > 0) this.tokens.delete(slot);
@@ -405,12 +401,11 @@ export class LeaseTable {
     this.windows.forget(slot);
   }
 
-  /** Whether the holder can be reached: the task was delivered here, or the session has said that it holds it. */
+  /** Whether the holder is reachable: this owner delivered the task, or the session has reported the lease. */
   isTold(slot: number): boolean {
     return this.sink(slot) !== undefined;
   }
 
-  /** Where the holder can be reached. */
   private sink(slot: number): Sink | undefined {
     return this.consumer(slot)?.sink ?? this.detached.get(slot);
   }
@@ -419,7 +414,7 @@ export class LeaseTable {
     return this.tokens.size === 0 ? undefined : this.tokens.get(slot);
   }
 
-  /** The lease of a held task, as its holder knows it, in an object that is used again. */
+  /** The lease of a held task, with the id that its holder uses. The returned object is reused. */
   leaseOf(slot: number, delivery = this.delivery(slot)): LeaseName {
     const { lease } = this;
     const token = this.token(slot);
@@ -432,10 +427,7 @@ export class LeaseTable {
     return lease;
   }
 
-  /**
-   * The leases of all holders that can be reached, by the names that these know. Others may know theirs by another
-   * name.
-   */
+  /** The leases of all reachable holders, with the ids that they use. The ids of other holders are unknown. */
   *told(): Generator<HeldLease> {
     for (const slot of this.state.tasks.slots()) {
       const sink = this.sink(slot);
@@ -445,7 +437,7 @@ export class LeaseTable {
     }
   }
 
-  /** Visits the tasks that sessions hold. It looks at all slots, for a few nanoseconds each. */
+  /** Visits the held tasks. Scans all slots, at a few nanoseconds each. */
   forEach(visit: (slot: number) => void): void {
     const { end } = this.state.tasks;
     for (let slot = 0; slot < end; slot++) if (this.isHeld(slot)) visit(slot);

@@ -17,11 +17,11 @@ import { PendingTransition, type Uncommitted } from './uncommitted.ts';
 
 /** Time between two steps, in milliseconds. */
 const STEP_MS = 5;
-/** How much one step looks at and moves at most, so that others have their turn. */
+/** The most work that one step does before it yields. */
 const LOOKED_AT = 5000;
 const MOVED = 500;
 const MOVED_BYTES = 256 * 1024;
-/** Nothing more is sent while more than this many parcels are on their way. */
+/** Migration pauses while the outbox holds more messages than this. */
 const ON_THE_WAY = 4000;
 
 const CAPABILITY = capabilityMailbox('');
@@ -38,12 +38,12 @@ export interface MoverOptions {
 }
 
 /**
- * Moves tasks, results and dead letters to the shards where their mailboxes live according to the placement rules, in
- * the order in which they were accepted. What somebody holds stays until it comes back.
+ * Migrates tasks, results and dead letters to the shards that the placement rules assign to their mailboxes, in order
+ * of acceptance. A leased task stays until it is requeued.
  */
 export class Migrator {
   private readonly options: MoverOptions;
-  /** Orders of tasks that may have to move, and how many of them have been looked at. */
+  /** Orders of tasks that may have to move, and how many of them have been scanned. */
   private waiting: number[] = [];
   private done = 0;
   /** Orders of tasks that were moved here. */
@@ -55,7 +55,7 @@ export class Migrator {
     this.options = options;
   }
 
-  /** Looks at all tasks, because the rules have changed, or nobody has looked yet. */
+  /** Scans all tasks. Call after a takeover and when the rules change. */
   review(): void {
     const { state, atlas } = this.options;
     if (atlas.isUntouched) return;
@@ -67,7 +67,7 @@ export class Migrator {
     this.plan();
   }
 
-  /** Looks at a task that has arrived, come back, or died. */
+  /** Checks a task that has arrived, been requeued or been dead-lettered. */
   consider(slot: number): void {
     if (this.options.atlas.isUntouched || !this.destination(slot)) return;
     this.waiting.push(this.options.state.tasks.order[slot]!);
@@ -75,14 +75,14 @@ export class Migrator {
   }
 
   /**
-   * A task was moved here. If the rules that this broker knows place it elsewhere, one of the two brokers has old
-   * rules. So the task stays until {@link reconsider}.
+   * Call when a task was migrated here. If this broker's rules place it elsewhere, one of the two brokers has outdated
+   * rules, so the task stays until {@link reconsider}.
    */
   movedHere(slot: number): void {
     this.newcomers.push(this.options.state.tasks.order[slot]!);
   }
 
-  /** Looks again at tasks that were moved here. */
+  /** Checks the tasks that were migrated here. */
   reconsider(): void {
     if (this.newcomers.length === 0) return;
     this.waiting = this.waiting.concat(this.newcomers);
@@ -123,7 +123,7 @@ export class Migrator {
     this.done = 0;
   }
 
-  /** Whether nobody holds the task, and nothing is decided about it. */
+  /** Whether the task is not leased and has no pending transition. */
   private isFree(slot: number): boolean {
     const { state, decisions } = this.options;
     return state.tasks.state[slot] !== State.leased && decisions.decided[slot] === PendingTransition.nothing;
@@ -141,10 +141,10 @@ export class Migrator {
       const part = laneOf(mailbox);
       if (part || atlas.partitions(mailbox).length > 1) {
         const { id, to } = fieldsOf(state, slot);
-        // This is a part of a split mailbox, unless the publisher has used that name.
+        // The mailbox is a partition, unless the publisher addressed that name itself.
         if (part && to === part.base) mailbox = part.base;
         const hash = new Uint32Array(4);
-        // A run stays with its schedule, which has to see when it ends.
+        // A run stays in the partition of its schedule, which has to see when the run ends.
         taskHash(idKey, mailbox, scheduleOf(id), hash);
         mailbox = atlas.partitionOf(mailbox, hash[1]!);
       }

@@ -3,15 +3,12 @@ import type { Clock } from '../../std/clock.ts';
 import type { Flow } from '../../std/fair-queue.ts';
 import { FairQueue } from '../../std/fair-queue.ts';
 
-/**
- * Number of namespaces whose {@link Flow} is remembered. If there are more, all are forgotten, which costs them
- * nothing.
- */
+/** The maximum number of cached {@link Flow}s. The cache is cleared when it is full, which no namespace notices. */
 const REMEMBERED = 10_000;
 
 /**
- * Divides the deliveries of a broker's owners among namespaces by their weights, however many tasks and workers each
- * has. As long as there is only the default namespace, there are no turns.
+ * Weighted fair queueing of a broker's deliveries among namespaces, regardless of how many tasks and workers each has.
+ * Inactive while only the default namespace is in use.
  */
 export class NamespaceScheduler {
   private readonly fair: FairQueue;
@@ -24,17 +21,17 @@ export class NamespaceScheduler {
     this.fair = new FairQueue({ clock, divided: () => this.divided, congested: () => false });
   }
 
-  /** Call this when somebody attaches to the mailbox. */
+  /** Call when a consumer attaches to the mailbox. */
   wanted(mailbox: string): void {
     this.divided ||= namespaceOf(mailbox) !== DEFAULT_NAMESPACE;
   }
 
-  /** Whether everything may be delivered at once. */
+  /** Whether deliveries may bypass the queue. */
   get none(): boolean {
     return this.fair.isFree;
   }
 
-  /** Calls `deliver` when it is the turn of the mailbox's namespace. */
+  /** Calls `deliver` in the next round of the mailbox's namespace. */
   queue(mailbox: string, deliver: () => void): void {
     const namespace = namespaceOf(mailbox);
     let party = this.parties.get(namespace);
@@ -51,7 +48,7 @@ export class NamespaceScheduler {
     this.fair.run(party, 0, deliver);
   }
 
-  /** Reports how many bytes were delivered in this turn. */
+  /** Charges the current round for the bytes that it delivered. */
   took(bytes: number): void {
     this.fair.charge(bytes);
   }

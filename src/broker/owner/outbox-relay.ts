@@ -6,13 +6,11 @@ import type { Clock, Random } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Journal } from './journal.ts';
 
-/** Maximum number of parcels in one append, and of their bytes. */
+/** The limits of one append. */
 const PARCELS = 2000;
 const PARCEL_BYTES = 200 * 1024;
 
-/**
- * Appends parcels with consecutive numbers to the log of another shard. `done` is called when they are durable there.
- */
+/** Appends messages with consecutive numbers to the log of a shard. `done` is called when they are durable there. */
 export type Forward = (
   destination: number,
   source: number,
@@ -31,14 +29,14 @@ export interface ForwarderOptions {
 }
 
 /**
- * Empties the outbox of a shard. Parcels leave in order, with one append in flight per destination, and are marked as
- * forwarded when the append is durable. The receiver ignores what is sent twice.
+ * The sending side of a shard's transactional outbox. Messages are forwarded in order, with one append in flight per
+ * destination, and are marked as forwarded when the append is durable. The receiver ignores duplicates.
  */
 export class OutboxRelay {
   private readonly options: ForwarderOptions;
   private readonly busy = new Set<number>();
   private readonly marked: number[] = [];
-  /** Shards for which there are new parcels. */
+  /** Destinations that have new messages. */
   private readonly dirty = new DirtySet();
   private closed = false;
 
@@ -46,7 +44,7 @@ export class OutboxRelay {
     this.options = options;
   }
 
-  /** There is something new for the shard. {@link run} sends it, together with what is added until then. */
+  /** Marks a destination as having new messages, which the next {@link run} sends in one batch. */
   mark(destination: number): void {
     this.dirty.add(destination);
   }
@@ -55,26 +53,26 @@ export class OutboxRelay {
     this.dirty.drain((destination) => this.pump(destination));
   }
 
-  /** Sends everything that is waiting. */
+  /** Sends the pending messages of all destinations. */
   runAll(): void {
     for (let destination = 0; destination < this.options.state.outbox.shards; destination++)
       this.pump(destination);
   }
 
-  /** Sends what is waiting for the shard, unless an append is in flight. */
+  /** Sends the pending messages of a destination, unless an append is in flight. */
   private pump(destination: number, attempt = 0): void {
     const { state, forward, shard, journal, clock, random } = this.options;
     if (this.closed || this.busy.has(destination)) return;
     const parcels: OutboxMessage[] = [];
     let bytes = 0;
     const pending = state.outbox.pending(destination);
-    // Parcels up to the mark have arrived, but the log does not say so yet.
+    // Messages up to the mark have been forwarded, but the `forwarded` operation is not committed yet.
     for (let at = arrived(pending, this.marked[destination] ?? 0); at < pending.length; at++) {
       const parcel = pending[at]!;
       const before = parcels.at(-1);
       bytes += parcel.entry.length;
       if (before && (parcels.length === PARCELS || bytes > PARCEL_BYTES)) break;
-      // A record has only the number of its first parcel, and each new epoch skips some numbers.
+      // A record stores only the number of its first message, and each new epoch skips numbers.
       if (before && parcel.number !== before.number + 1) break;
       parcels.push(parcel);
     }
@@ -104,7 +102,7 @@ export class OutboxRelay {
   }
 }
 
-/** How many of the parcels have a number up to `mark`; their numbers ascend. */
+/** How many of the messages, which are sorted by number, have a number up to `mark`. */
 function arrived(parcels: readonly OutboxMessage[], mark: number): number {
   let low = 0;
   let high = parcels.length;

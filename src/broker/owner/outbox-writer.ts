@@ -23,17 +23,16 @@ import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { addresseeOf } from './task-fields.ts';
 import type { Journal } from './journal.ts';
 
-/** A shard gets no new owner before the former one has been silent for this long, in microseconds. */
+/** The minimum silence of an owner before its shard can be taken over, in microseconds. */
 const PAUSE_US = 1_000_000;
-/** Logs accept records of 8 MiB, and a kept result is in one twice. */
+/** Logs accept records of 8 MiB, and a kept result appears twice in its record. */
 const KEPT_BYTES = 3 * 1024 * 1024;
-/** A former version takes kept results for dead letters, which have a reason. */
+/** Older brokers read kept results as dead letters, which need a reason. */
 const KEPT = { reason: 'retention', error: '' } as const;
 
 /** Options of {@link OutboxWriter}. */
 export interface ParcelsOptions {
   readonly shard: number;
-  /** Knows where the mailboxes of requesters live. */
   readonly atlas: ShardMap;
   readonly state: ShardState;
   readonly journal: Journal;
@@ -42,12 +41,12 @@ export interface ParcelsOptions {
 }
 
 /**
- * Writes to the journal what leaves a shard for others: results for the mailboxes of their requesters, of which some
- * also stay, and tasks that move. Parcels are numbered for each destination, so that it accepts each of them once.
+ * The writing side of a shard's transactional outbox: adds results, migrated tasks and scheduled runs to the journal,
+ * and stores kept results. Messages are numbered per destination, so that the destination accepts each only once.
  */
 export class OutboxWriter {
   private readonly options: ParcelsOptions;
-  /** The last number for each destination, including decisions that are not applied yet. */
+  /** The last number for each destination, including uncommitted messages. */
   private readonly issued: number[] = [];
   private readonly head = resultHead();
   private readonly echo = new ResultFieldsScan();
@@ -57,7 +56,7 @@ export class OutboxWriter {
     this.options = options;
   }
 
-  /** Why this answer can't be kept, although its task says so; empty if it can, or need not be. */
+  /** Why the result of a `keep_result` task can't be kept; '' if it can, or need not be. */
   whyNotKept(slot: number, answer: ResultPayload | undefined): string {
     const bytes = answer ? answerBytes(answer) : 0;
     if (bytes <= KEPT_BYTES) return '';
@@ -65,12 +64,12 @@ export class OutboxWriter {
     if (!this.isWanted(slot) || tasks.flags[slot]! & Flag.once) return '';
     this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
     if (!this.echo.keeps) return '';
-    return `its result has ${bytes} bytes, and at most ${KEPT_BYTES} can be kept; put the data elsewhere and answer with a reference`;
+    return `its result has ${bytes} bytes, but at most ${KEPT_BYTES} can be kept; store the data elsewhere and return a reference`;
   }
 
   /**
-   * Tells the requester of a task how it has ended, if it wants a result. Also keeps that result if the task says so,
-   * unless a dead letter already tells as much.
+   * Sends the result of a task to its requester, if the requester wants one. Also keeps the result of a `keep_result`
+   * task, unless the task becomes a dead letter, which has the same information.
    */
   answer(
     slot: number,
@@ -109,7 +108,7 @@ export class OutboxWriter {
       this.keep(slot, ending, answer);
   }
 
-  /** Whether somebody wants to know how it ends. */
+  /** Whether the requester wants a result. */
   private isWanted(slot: number): boolean {
     const { flags, kind } = this.options.state.tasks;
     return (flags[slot]! & Flag.answers) !== 0 && kind[slot] === Kind.task;
@@ -120,8 +119,8 @@ export class OutboxWriter {
   }
 
   /**
-   * Puts the result of the task that was scanned last in its place, so that its id stays known and leads to the result.
-   * The end of the task must come before it in the same record.
+   * Stores the result of the last scanned task in place of the task, so that the id stays known and leads to the
+   * result. The task's `finish` must precede it in the same record.
    */
   private keep(slot: number, ending: ResultEnding, answer: ResultPayload | undefined): void {
     const { state, journal } = this.options;
@@ -161,19 +160,18 @@ export class OutboxWriter {
     journal.record.endPost();
   }
 
-  /** Sends an entry as it is. */
+  /** Sends an entry unchanged. */
   send(parcel: Omit<OutboxMessageFields, 'number'>, now: number): void {
     this.options.journal.record.post({ ...parcel, number: this.next(parcel.destination, now) });
   }
 
-  /** Begins a parcel with a result. The result must be written to the returned writer. */
+  /** Begins a message with a result, which the caller must write to the returned writer. */
   private begin(destination: number, mailbox: string, type: string, now: number): ByteWriter {
     const { shard, journal } = this.options;
     const number = this.next(destination, now);
     const { hash } = this.head;
-    // Source, destination and number make it unique, and it keeps this id if placement rules move it later. The first
-    // word scatters parcels in hash tables, as the hash of an id would. Otherwise, consecutive numbers would be side by
-    // side.
+    // Source, destination and number make the id unique, and it stays the same if the result is migrated later. The
+    // first word is mixed like the hash of an id, so that consecutive numbers don't cluster in hash tables.
     hash[0] = mix(mix(shard + 1) ^ number);
     hash[1] = (shard | (destination << 16)) >>> 0;
     hash[2] = number % 0x1_0000_0000;
@@ -182,10 +180,10 @@ export class OutboxWriter {
   }
 
   /**
-   * Numbers begin with the current time in microseconds, and not where the state of the log ends. If the log has lost
-   * its tail, other shards have received numbers that it does not know, and would ignore new parcels with the same
-   * numbers. After a pause, numbers begin with the current time again: the process may have been suspended, and another
-   * one may have been the owner.
+   * Numbering starts at the current time in microseconds, not at the last number in the log. If the log has lost its
+   * tail, other shards have received numbers that it does not contain, and would ignore new messages with those
+   * numbers. After a pause, numbering restarts at the current time: the process may have been suspended while another
+   * one owned the shard.
    */
   private next(destination: number, now: number): number {
     const time = Math.floor(now) * 1000;

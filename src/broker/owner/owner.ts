@@ -47,7 +47,7 @@ import { OwnershipCheck } from './ownership-check.ts';
 import type { ConsumerSpec, Sink } from './consumer.ts';
 import { Consumer } from './consumer.ts';
 
-/** The most schedules that make their runs before others have their turn: to find the times of one takes 0.2 ms. */
+/** How many schedules create their runs before the timer yields. Computing the times of one takes 0.2 ms. */
 const SCHEDULES = 10;
 
 /** Options of {@link Owner}. */
@@ -63,7 +63,7 @@ export interface OwnerOptions {
   readonly delivery: DeliveryDefaults;
   /** Caches decoded names. Shared by all owners. */
   readonly known: TextCache;
-  /** Number of ended tasks whose ids are remembered; `undefined`: the default of `Dedup`. */
+  /** The capacity of the deduplication window; `undefined` for the default of `Dedup`. */
   readonly knownIds: number | undefined;
   /** `undefined`: nothing is traced. */
   readonly traces: TaskTraces | undefined;
@@ -73,31 +73,31 @@ export interface OwnerOptions {
   readonly tick: GroupCommitWindow;
   readonly trials: PoisonDetector;
   readonly turns: NamespaceScheduler;
-  /** How long sessions have to come back after a restart, in milliseconds. */
+  /** How long sessions have to reconnect after a restart, in milliseconds. */
   readonly graceMs: number;
   /**
-   * Until when sessions from before a restart may come back, in Unix milliseconds; `Infinity` while the broker accepts
-   * no sessions yet.
+   * Until when sessions from before a restart may reconnect, in Unix milliseconds; `Infinity` while the broker does not
+   * accept sessions yet.
    */
   readonly strangersUntil: () => number;
   readonly forward: Forward;
   /** Whether the log is so full that no task may be delivered. */
   readonly starved: () => boolean;
-  /** Whether that session is not connected, but may still come back. */
+  /** Whether the session is disconnected but may still resume. */
   readonly isAway: (session: string) => boolean;
   /** See `Cluster.heardSince`. */
   readonly heardSince: () => number;
-  /** Called when this owner has stopped because it was replaced or can't go on. */
+  /** Called when this owner has stopped because it was fenced or has failed. */
   readonly lost: (error: HubError) => void;
 }
 
 /**
- * Serves one shard: applies its log, delivers its tasks, and writes its decisions.
+ * Serves one shard: applies its log, delivers its tasks, and writes their transitions.
  *
- * It drives parts that are mostly pure. The `Applier` applies records from the log to the `ShardState`, and reports
- * what follows. The `Dispatcher` matches `ReadyQueues` with `Subscriptions`, and delivers at once. `Holders` knows who
- * holds what. `Endings` writes decisions to the `Journal`, and they take effect when they come back as records. In
- * between, a task is withheld, see {@link Uncommitted}.
+ * The owner drives parts that are mostly pure. The {@link Replayer} applies log records to the {@link ShardState} and
+ * reports the changes. The {@link Dispatcher} matches {@link ReadyQueues} with {@link Subscriptions} and delivers at
+ * once. The {@link LeaseTable} tracks who holds what. {@link Transitions} are written to the {@link Journal}, and take
+ * effect when they are read back from the log. Until then they are tracked in {@link Uncommitted}.
  */
 export class Owner implements StateListener {
   readonly shard: number;
@@ -109,15 +109,11 @@ export class Owner implements StateListener {
   readonly journal: Journal;
   readonly endings: Transitions;
   readonly holders: LeaseTable;
-  /** Moves tasks that live elsewhere according to the placement rules. */
   readonly mover: Migrator;
   readonly catchUp: ReadBarrier;
   readonly dispatcher: Dispatcher;
-  /** Delays tasks whose mailbox has a throttle. */
   readonly throttling: Throttling;
-  /** Says who may get a suspect. */
   readonly trials: PoisonDetector;
-  /** Has what happens, for those who watch. */
   readonly recorder: WatchBuffer;
 
   /** The log's key for id hashes. */
@@ -204,15 +200,15 @@ export class Owner implements StateListener {
     this.forwarder = new OutboxRelay(parts);
   }
 
-  // ── How it comes and goes ────────────────────────────────────────────────────────────────────
+  // Lifecycle
 
   get serving(): boolean {
     return this.phase === 'serving';
   }
 
   /**
-   * Whether sessions have said where they are attached and what they hold, so that no broadcast misses them, and no
-   * task is delivered that somebody still has.
+   * Whether sessions have reported their attachments and leases, so that no broadcast misses them and no task is
+   * delivered while a worker still holds it.
    */
   get informed(): boolean {
     return this.dispatcher.isOpen;
@@ -239,8 +235,8 @@ export class Owner implements StateListener {
   }
 
   /**
-   * Begins a new epoch under this revision of the assignment, which ends all former epochs. `serving` is called when
-   * the log has it. Sessions may attach from then on, but tasks are delivered only after {@link deliver}.
+   * Begins a new epoch under this revision of the assignment, which fences all former owners. `serving` is called when
+   * the epoch is committed. Sessions may attach from then on, but tasks are delivered only after {@link deliver}.
    */
   begin(revision: number, serving: () => void): void {
     if (this.phase !== 'following') return;
@@ -257,10 +253,7 @@ export class Owner implements StateListener {
     });
   }
 
-  /**
-   * Starts delivering tasks, and lets them expire and move. By now, sessions have said what they hold, or have had the
-   * chance.
-   */
+  /** Starts delivery, expiry and migration. Sessions must have reported their leases, or have had the chance to. */
   deliver(): void {
     if (this.phase !== 'serving' || this.informed) return;
     const { clock, metrics } = this.options;
@@ -271,7 +264,7 @@ export class Owner implements StateListener {
     this.dispatcher.open();
   }
 
-  /** Writes all decisions, including leases, and stops, so that the next owner can continue. */
+  /** Flushes all transitions and pending leases, then stops, so that the next owner can continue. */
   handOver(done: () => void): void {
     if (this.phase !== 'serving') return done();
     const { clock, metrics } = this.options;
@@ -312,13 +305,13 @@ export class Owner implements StateListener {
     this.read(this.state.sequence, () => this.applier.live(this));
     if (!this.serving) return;
     this.decisions.fit(this.state.tasks.capacity);
-    // If the clock was set back since a back-off was written, that is over later by the clock than it was meant.
+    // If the clock was set back since a back-off was written, measure from the log's time, or it would last too long.
     const since = Math.max(this.now, this.applier.latest);
     this.ready.rebuild(this.now, (slot) => this.agenda.due(slot, since));
     const { tasks, mailboxes } = this.state;
     for (const slot of tasks.slots()) {
       if (tasks.kind[slot] === Kind.result) this.lanes.note(tasks.mailbox[slot]!);
-      // Its recipients need time to come back.
+      // Give the recipients time to reconnect.
       if (tasks.kind[slot] === Kind.broadcast) this.agenda.after(slot, this.options.graceMs);
       else if (tasks.state[slot] === State.leased) this.holders.inherit(slot, this.now);
       else if (this.ready.has(slot)) this.agenda.expiry(slot);
@@ -327,7 +320,7 @@ export class Owner implements StateListener {
     this.forwarder.runAll();
   }
 
-  // ── What follows from a record ───────────────────────────────────────────────────────────────
+  // Applying records
 
   private record(sequence: number, subject: Subject, bytes: Uint8Array): void {
     if (this.phase === 'stopped') return;
@@ -341,17 +334,14 @@ export class Owner implements StateListener {
     this.dispatcher.run(this.now);
   }
 
-  /** Skips a record that can't be read, up to this one. Stops if a later version has written it. */
+  /** Runs `apply`. Logs and skips an unreadable record, but stops the owner if a later version wrote the record. */
   private read(sequence: number, apply: () => void): void {
     try {
       apply();
     } catch (error) {
-      // If it were skipped, it would be lost when the log is cut.
+      // A skipped record would be lost at the next truncation.
       if (error instanceof HubError && error.code === 'precondition') return this.stop(error);
-      this.options.logger.error(
-        { shard: this.shard, sequence, error },
-        'a record was skipped: it can not be read',
-      );
+      this.options.logger.error({ shard: this.shard, sequence, error }, 'skipped an unreadable record');
     }
   }
 
@@ -387,7 +377,7 @@ export class Owner implements StateListener {
   private enqueue(slot: number): void {
     const { tasks } = this.state;
     this.decisions.fit(tasks.capacity);
-    // Its end may have been decided while its return was being written.
+    // The task may have ended while its requeue was being written.
     if (this.decisions.decided[slot]! >= PendingTransition.ending) return;
     this.holders.clear(slot);
     if (isDue(this.state, slot, this.now)) this.makeReady(slot);
@@ -417,14 +407,14 @@ export class Owner implements StateListener {
   }
 
   ending(slot: number): void {
-    // A schedule that gives way to another one ends without a decision, which would have done this.
+    // A replaced schedule ends without a transition, which would have cleared these.
     this.agenda.clear(slot);
     this.holders.clear(slot);
   }
 
   duplicate(order: number, tag: number): void {
     this.options.metrics.duplicates.add();
-    // An earlier task is dropped, too, when a changed schedule replaces it.
+    // When a changed schedule replaces an earlier one, the dropped task is from an earlier record.
     if (sequenceOf(order) === this.state.sequence) this.duplicates.add(order, tag);
     this.journal.record.drop(order, tag, NONE);
     this.journal.touch();
@@ -439,7 +429,7 @@ export class Owner implements StateListener {
     this.stop(new HubError('aborted', `shard ${this.shard} is served by another broker now`));
   }
 
-  // ── What follows from the time ────────────────────────────────────────────────────────────────
+  // Timers
 
   private ring(slots: Iterable<number>): void {
     if (this.phase !== 'serving') return;
@@ -466,7 +456,7 @@ export class Owner implements StateListener {
     else if (tasks.state[slot] === State.queued && !this.ready.has(slot)) this.makeReady(slot);
   }
 
-  // ── Who receives ─────────────────────────────────────────────────────────────────────────────
+  // Attachments and sessions
 
   /** Subscribes to a mailbox. Leases that the session already holds there count in the window of the attachment. */
   attach(mailbox: string, spec: ConsumerSpec, twin?: Consumer): Consumer {
@@ -488,12 +478,12 @@ export class Owner implements StateListener {
     if (!this.holders.detach(consumer)) return;
     this.subscriptions.remove(consumer);
     this.audience.review(consumer.mailbox);
-    // If it was the last worker, listeners get what was waiting for it.
+    // If this was the last worker, listeners get the tasks that were waiting for it.
     if (!this.subscriptions.hasWorkers(consumer.mailbox)) this.dispatcher.wake(consumer.mailbox);
     this.state.mailboxes.release(consumer.mailbox);
   }
 
-  /** Call this when the consumer can take more: its window has grown, or its sink is ready again. */
+  /** Call when the consumer can accept more: its window has grown, or its sink is ready again. */
   resume(consumer: Consumer): void {
     if (this.phase !== 'serving') return;
     this.now = this.options.clock.now();
@@ -503,8 +493,8 @@ export class Owner implements StateListener {
   }
 
   /**
-   * Removes the attachments of a session that will not come back, and gives its tasks to others. `counts`: it was lost,
-   * because of the `killer` if that is known.
+   * Removes the attachments of an ended session, and requeues its tasks. `isLost` means that the session ended
+   * unexpectedly; `culprit` is the task that crashed it, if known.
    */
   sessionGone(session: string, counts: boolean, killer?: Suspect): void {
     if (this.phase !== 'serving') return;
@@ -518,9 +508,8 @@ export class Owner implements StateListener {
   }
 
   /**
-   * The session lists what it holds. Those of the `expected` deliveries that are not listed have never reached it: their
-   * tasks go back, and are the next that their mailbox delivers. Returns the listed leases that the session no longer
-   * has.
+   * Reconciles the leases that a session reports. `expected` deliveries that it does not report never reached it: their
+   * tasks are requeued, and are delivered next. Returns the reported leases that the session no longer holds.
    */
   reconcile(sink: Sink, leases: readonly LeaseName[], expected: Deliveries | 'all'): LeaseName[] {
     if (this.phase !== 'serving') return [];
@@ -535,11 +524,11 @@ export class Owner implements StateListener {
     return stale;
   }
 
-  // ── What others ask ──────────────────────────────────────────────────────────────────────────
+  // Requests
 
   /**
-   * Call this after `settle`. `durable` is called when the settlements are as durable as the log, or `lost` if this
-   * owner was replaced before that, so that another one must take them.
+   * Call after `settle`. `durable` is called when the settlements are committed. `lost` is called instead if this owner
+   * is fenced first; the settlements must then be sent to the next owner.
    */
   settled(durable: Waiter, lost?: Waiter): void {
     this.now = this.options.clock.now();
@@ -547,7 +536,7 @@ export class Owner implements StateListener {
     this.dispatcher.run(this.now);
   }
 
-  /** Whether the log has so little room that tasks must wait. */
+  /** Whether the log is so full that tasks must wait. */
   get starved(): boolean {
     return this.options.starved();
   }
@@ -557,10 +546,7 @@ export class Owner implements StateListener {
     return this.state.dedup.find(hash[0]!, hash[1]!, hash[2]!, hash[3]!) >= 0;
   }
 
-  /**
-   * Cancels a task. `cancelled` is called when that is as durable as the log. Returns false if its end was already
-   * decided.
-   */
+  /** Cancels a task, and calls `cancelled` when that is committed. Returns false if the task has already ended. */
   cancel(slot: number, reason: string, cancelled: Waiter): boolean {
     if (!this.endings.cancel(slot, reason, this.options.clock.now())) return false;
     this.settled(cancelled);

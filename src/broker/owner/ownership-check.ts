@@ -3,7 +3,7 @@ import type { Journal } from './journal.ts';
 
 /** How long an owner may rely on the last confirmation by the log, in milliseconds. */
 const SURE_MS = 1000;
-/** An owner stops delivering when an append has been unanswered for this long, in milliseconds. */
+/** An owner stops delivering when an append has been unacknowledged for this long, in milliseconds. */
 const UNANSWERED_MS = 500;
 
 /** Options of {@link OwnershipCheck}. */
@@ -15,12 +15,13 @@ export interface StandingOptions {
 }
 
 /**
- * Whether an owner may assume that it still is the owner.
+ * A leader lease: whether an owner may assume that it still owns its shard.
  *
- * A process that was suspended goes on as if nothing had happened. It would deliver tasks that others have finished
- * since, until it reads that it was replaced. So an owner is sure only for a short time after the log has accepted a
- * record from it, or as long as the other brokers have heard this one without a break since then, because nobody takes
- * its shards meanwhile. This only avoids useless work. What keeps two owners apart is the log.
+ * A process that was suspended continues as if nothing had happened. Until it reads that it was replaced, it would
+ * deliver tasks that others have finished. So ownership counts as confirmed only for a short time after the log has
+ * accepted one of the owner's records, or for as long as this broker's heartbeats have been uninterrupted since then,
+ * because no broker takes over its shards meanwhile. This only avoids wasted work. Safety comes from fencing in the
+ * log.
  */
 export class OwnershipCheck {
   private readonly options: StandingOptions;
@@ -30,12 +31,12 @@ export class OwnershipCheck {
     this.options = options;
   }
 
-  /** Whether the log answers in time. */
+  /** Whether the log acknowledges appends in time. */
   answered(now: number): boolean {
     return this.options.journal.unanswered(now) <= UNANSWERED_MS;
   }
 
-  /** Whether it is sure now that it was not replaced. */
+  /** Whether the lease is valid now. */
   get confirmed(): boolean {
     const { clock, journal, heardSince } = this.options;
     const since = journal.confirmedAt;
@@ -44,10 +45,7 @@ export class OwnershipCheck {
     return age >= 0 && (age <= SURE_MS || heardSince() <= since);
   }
 
-  /**
-   * Calls `proved` when the log has confirmed that it still is the owner. Does nothing while another such question is
-   * open.
-   */
+  /** Calls `done` when the log has confirmed the ownership. Does nothing while another confirmation is in flight. */
   prove(proved: () => void): void {
     if (this.proving) return;
     this.proving = true;

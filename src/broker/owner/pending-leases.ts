@@ -1,17 +1,16 @@
-/** Number of leases for which there is room at first. */
 const FIRST = 64;
-/** An empty queue keeps room for at most so many. */
+/** An empty queue shrinks if its capacity is above this. */
 const KEPT = 16_384;
 
-// The columns of a lease's row. As an object `{ slot, order, … }`, they would share their hidden class with a
-// `DecidedLease`. Once an order is no small integer, V8 14 would compile and discard all code that reads it, for ever.
+// The columns of a lease's row. Objects `{ slot, order, … }` would share their hidden class with `PendingLease`, and
+// once an order is not a small integer, V8 14 would deoptimize and recompile all code that reads it, endlessly.
 const SLOT = 0;
 const ORDER = 1;
 const DELIVERY = 2;
 const TIME = 3;
 const COLUMNS = 4;
 
-/** A lease that was decided, but may not be in the log yet. */
+/** A lease that was granted, but may not be in the log yet. */
 export interface DecidedLease {
   slot: number;
   order: number;
@@ -21,11 +20,11 @@ export interface DecidedLease {
 }
 
 /**
- * Leases that are not in the log yet, oldest first. Most tasks end before their lease is written. Then it need not be,
- * because the end says everything.
+ * The leases that are not in the log yet, oldest first. Most tasks end before their lease is written, and the lease is
+ * then never written.
  */
 export class PendingLeases {
-  /** A ring, whose length is a power of two, so that a lease allocates nothing. */
+  /** A ring buffer whose length is a power of two, so that a lease allocates nothing. */
   private sessions = new Array<string>(FIRST).fill('');
   private rows = new Float64Array(COLUMNS * FIRST);
   private head = 0;
@@ -36,7 +35,7 @@ export class PendingLeases {
     return this.count;
   }
 
-  /** When the oldest one was decided, in Unix milliseconds, or `Infinity`. */
+  /** When the oldest lease was granted, in Unix milliseconds, or `Infinity`. */
   get oldest(): number {
     return this.count === 0 ? Infinity : this.rows[COLUMNS * this.head + TIME]!;
   }
@@ -52,10 +51,7 @@ export class PendingLeases {
     rows[COLUMNS * place + TIME] = at;
   }
 
-  /**
-   * Removes up to `most` leases that were decided at `until` or before. `visit` gets each in an object that is used
-   * again.
-   */
+  /** Removes up to `max` leases that were granted at or before `until`. The object passed to `visit` is reused. */
   take(until: number, most: number, visit: (lease: DecidedLease) => void): void {
     for (let left = most; left > 0 && this.count > 0 && this.oldest <= until; left--) {
       visit(this.first());
@@ -63,7 +59,7 @@ export class PendingLeases {
     }
   }
 
-  /** Removes the oldest leases, up to the first one that has not `ended`. That gets them as in {@link take}. */
+  /** Removes leases from the front while they have `ended`. The object passed to `ended` is reused. */
   forget(ended: (lease: DecidedLease) => boolean): void {
     while (this.count > 0 && ended(this.first())) this.shift();
   }
@@ -92,7 +88,7 @@ export class PendingLeases {
     if (--this.count === 0 && this.sessions.length > KEPT) this.resize(FIRST);
   }
 
-  /** Where the lease is that has so many older ones. */
+  /** The ring position of the lease at `index`, counted from the oldest. */
   private place(index: number): number {
     return (this.head + index) & (this.sessions.length - 1);
   }

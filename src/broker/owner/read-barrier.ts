@@ -11,12 +11,12 @@ export interface CatchUpOptions {
 
 type Act = (error: HubError | undefined) => void;
 
-/** Tells when the state of a shard has caught up with its log. */
+/** Waits until the state of a shard has caught up with a position in its log. */
 export class ReadBarrier {
   private readonly options: CatchUpOptions;
   /** Callbacks that wait until a record is applied. */
   private ahead: { readonly sequence: number; readonly act: () => void }[] = [];
-  /** Callbacks that wait for the next question about the end of the log. */
+  /** Callbacks that wait for the next query of the log's last sequence number. */
   private next: Act[] = [];
   private asking = false;
 
@@ -24,14 +24,14 @@ export class ReadBarrier {
     this.options = options;
   }
 
-  /** Calls `act` when the record has been applied, perhaps at once. */
+  /** Calls `callback` when the record has been applied, possibly synchronously. */
   to(sequence: number, act: () => void): void {
     if (this.options.applied() >= sequence) act();
     else this.ahead.push({ sequence, act });
   }
 
   /**
-   * Calls `act` when everything that is stored by now has been applied, or with an error if the log does not answer.
+   * Calls `callback` when every record that is stored now has been applied, or with an error if the log is unreachable.
    */
   toEnd(act: Act): void {
     if (!this.options.log.last) return act(undefined);
@@ -39,7 +39,7 @@ export class ReadBarrier {
     this.ask();
   }
 
-  /** Call this after each applied record. */
+  /** Call after each applied record. */
   moved(): void {
     if (this.ahead.length === 0) return;
     const { ahead } = this;
@@ -48,7 +48,7 @@ export class ReadBarrier {
     for (const one of ahead) if (one.sequence <= sequence) one.act();
   }
 
-  /** Asks one question at a time. Whoever comes in the meantime needs a later answer. */
+  /** One query is in flight at a time. Callers that arrive meanwhile need a later one. */
   private ask(): void {
     if (this.asking || this.next.length === 0) return;
     const acts = this.next;
@@ -66,7 +66,7 @@ export class ReadBarrier {
   }
 }
 
-/** Calls `act` when all these owners have applied everything that is stored by now, or with an error. */
+/** Calls `callback` when all these owners have applied every record that is stored now, or with an error. */
 export function allToEnd(owners: readonly { readonly catchUp: ReadBarrier }[], act: Act): void {
   let left = owners.length;
   let failed: HubError | undefined;

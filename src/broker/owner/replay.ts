@@ -11,12 +11,12 @@ import type { StateListener } from './state-machine.ts';
 import { StateMachine } from './state-machine.ts';
 
 /**
- * Applies the records of a shard's log to its state, in order. The retained records are enough: they give the same
- * state as the whole log would.
+ * Applies the records of a shard's log to its state, in order. The retained records give the same state as the whole
+ * log would.
  *
- * When a log was cut, a replay can't tell whether a task is a duplicate. Up to the last checkpoint it need not, because
- * the owner has written which tasks to drop. Tasks that arrived while that checkpoint was being written are kept until
- * it is complete, and are then judged as they were at first.
+ * After a truncation, a replay can't detect duplicates until it reaches a checkpoint. It does not have to, because the
+ * owner wrote a `drop` for each. Tasks that arrived while that checkpoint was being written are buffered until it is
+ * complete, and are then deduplicated exactly as they were originally.
  */
 export class Replayer {
   private readonly state: ShardState;
@@ -25,30 +25,30 @@ export class Replayer {
   /** Sequence number of the first record; 0 if there was none yet. */
   private first = 0;
   /**
-   * Records that are kept while it is unknown which ids were known: tasks since the last owner record, and all records
-   * since the beginning of an incomplete checkpoint.
+   * Records that are buffered until the deduplication window is restored: `tasks` records since the last owner record,
+   * and all records since the start of an incomplete checkpoint.
    */
   private waiting: { readonly sequence: number; readonly subject: Subject; readonly bytes: Uint8Array }[] =
     [];
   private readonly gathered = new CheckpointParts();
-  /** The worst error of these records, of those that could not be read. */
+  /** The most severe error among the buffered records that were unreadable. */
   private unread: HubError | undefined;
 
-  /** `known` caches decoded names, and all shards of a broker may share it. `key` is the log's key for id hashes. */
+  /** `textCache` may be shared by all shards of a broker. `key` is the log's key for id hashes. */
   constructor(state: ShardState, known: TextCache, key: IdKey) {
     this.state = state;
     this.effects = new StateMachine(state, known, key);
   }
 
-  /** The latest time that an owner has written. */
+  /** The latest timestamp in an owner record. */
   get latest(): number {
     return this.effects.latest;
   }
 
   /**
-   * Ends the replay. From now on, `applied` is told what follows from each record.
+   * Ends the replay. From now on, `listener` is notified of the changes that each record makes.
    *
-   * @throws HubError like {@link apply}, for records that were kept until now. The replay has ended all the same.
+   * @throws HubError like {@link apply}, for buffered records. The replay has ended nevertheless.
    */
   live(applied: StateListener): void {
     if (!this.state.knowing) this.restore(undefined);
@@ -61,8 +61,8 @@ export class Replayer {
   /**
    * Applies the next record.
    *
-   * @throws HubError `corrupt` if it can't be read, or `precondition` if a later version has written it. What comes
-   * before the unreadable place has been applied.
+   * @throws HubError `corrupt` if it is unreadable, or `precondition` if a later version wrote it. The part before the
+   * unreadable position has been applied.
    */
   apply(sequence: number, subject: Subject, bytes: Uint8Array): void {
     if (this.first === 0) {
@@ -110,8 +110,7 @@ export class Replayer {
   }
 
   /**
-   * Restores what the checkpoint says about the time before the log begins, if there is one. Then applies what was
-   * kept.
+   * Restores the state from before the start of the log from the checkpoint, if any, then applies the buffered records.
    */
   private restore(checkpoint: Checkpoint | undefined): void {
     const { state } = this;
@@ -134,7 +133,7 @@ export class Replayer {
       if (state.tasks.kind[slot] === Kind.schedule) schedules.push(slot);
       else this.effects.know(slot);
     }
-    // The last one counts.
+    // Of several schedules with one id, the last one wins.
     const { order } = state.tasks;
     for (const slot of schedules.sort((a, b) => order[a]! - order[b]!)) this.effects.know(slot);
     this.applyWaiting(Infinity);

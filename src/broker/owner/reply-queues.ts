@@ -8,28 +8,28 @@ const NO_LANES: ReadonlySet<number> = new Set();
 export interface LanesOptions {
   readonly state: ShardState;
   readonly subscriptions: Subscriptions<Consumer>;
-  /** Whether that session is not connected, but may still come back. */
+  /** Whether the session is disconnected but may still resume. */
   readonly isAway: (session: string) => boolean;
 }
 
 /**
- * The lanes of a shard that hold results, each for one session. When that is gone for good, or does not read results any
- * more, others of its agent get them.
+ * The reply queues of a shard, each of which holds the results for one session. When that session has ended or stopped
+ * reading results, its queue is an orphan, and other sessions of the agent receive the results.
  */
 export class ReplyQueues {
   private readonly options: LanesOptions;
-  /** By the reply mailbox that they belong to. */
+  /** By the name of the agent's reply mailbox. */
   private readonly lanes = new Map<string, Set<number>>();
-  /** The names of these lanes by their numbers, since numbers are used again. */
+  /** The names of the tracked queues by mailbox id, because ids are reused. */
   private readonly noted: (string | undefined)[] = [];
-  /** Lanes that were served by the reply mailbox that they belong to, and may hold more, by the number of that one. */
+  /** Orphans that may hold more results, by the id of the reply mailbox that serves them. */
   private readonly orphans = new Map<number, Set<number>>();
 
   constructor(options: LanesOptions) {
     this.options = options;
   }
 
-  /** Call this when a result has arrived. If it is in a lane, the lane is remembered, in case its session is gone. */
+  /** Call when a result has arrived. Tracks the mailbox if it is a reply queue, in case its session ends. */
   note(mailbox: number): void {
     const { mailboxes } = this.options.state;
     if (!mailboxes.isLane(mailbox)) return;
@@ -42,13 +42,13 @@ export class ReplyQueues {
     else this.lanes.set(base, new Set([mailbox]));
   }
 
-  /** The lanes that belong to this reply mailbox. */
+  /** The reply queues that belong to this reply mailbox. */
   of(mailbox: number): ReadonlySet<number> {
     if (this.lanes.size === 0) return NO_LANES;
     return this.lanes.get(this.options.state.mailboxes.name(mailbox)) ?? NO_LANES;
   }
 
-  /** All lanes. Forgets those that are gone. */
+  /** All reply queues. Stops tracking those that no longer exist. */
   *all(): Generator<number> {
     const { mailboxes } = this.options.state;
     for (const [base, lanes] of this.lanes) {
@@ -65,8 +65,7 @@ export class ReplyQueues {
   }
 
   /**
-   * The mailbox whose attachments get what is in this one: itself, unless it is a lane that nobody reads. That is an
-   * orphan then.
+   * The mailbox whose attachments receive the contents of this one: itself, or the agent's reply mailbox for an orphan.
    */
   receiversOf(mailbox: number): number {
     const { state, subscriptions, isAway } = this.options;
@@ -81,12 +80,11 @@ export class ReplyQueues {
     return base;
   }
 
-  /** Whether there are orphans. */
   get hasOrphans(): boolean {
     return this.orphans.size > 0;
   }
 
-  /** Returns the orphans that this reply mailbox has served, and forgets that they are. */
+  /** Removes and returns the orphans that this reply mailbox has served. */
   takeOrphans(mailbox: number): ReadonlySet<number> {
     const orphans = this.orphans.get(mailbox) ?? NO_LANES;
     this.orphans.delete(mailbox);
@@ -94,7 +92,7 @@ export class ReplyQueues {
   }
 }
 
-/** The reply mailbox that a lane belongs to. */
+/** The reply mailbox that a reply queue belongs to. */
 function baseOf(lane: string): string {
   return lane.slice(0, lane.indexOf('#'));
 }

@@ -11,10 +11,10 @@ import type { LeaseTable } from './lease-table.ts';
 import type { Journal } from './journal.ts';
 import type { OutboxWriter } from './outbox-writer.ts';
 
-/** What a run takes over from its schedule. */
+/** The flags that a run inherits from its schedule. */
 const INHERITED = Flag.answers | Flag.runLimit;
 
-/** How long to wait if the times of a schedule can't be read here, in milliseconds. */
+/** The retry interval for a schedule that this broker can't evaluate, in milliseconds. */
 const UNREADABLE_MS = 3_600_000;
 
 /** Options of {@link Schedules}. */
@@ -30,8 +30,9 @@ export interface SchedulesOptions {
 }
 
 /**
- * Lets tasks repeat. A schedule stays in its mailbox, and makes an ordinary task at each of its times: a run. One record
- * has the run, as a parcel, and when the next one is due. So a crash neither skips a run nor repeats it.
+ * Creates the runs of schedules. A schedule stays in its mailbox, and creates an ordinary task (a run) at each
+ * occurrence. One record holds both the run, as an outbox message, and the next due time, so a crash neither skips nor
+ * repeats a run.
  */
 export class Schedules {
   private readonly options: SchedulesOptions;
@@ -41,8 +42,8 @@ export class Schedules {
   }
 
   /**
-   * A schedule has waited for long enough. Makes one run, however many times have passed, and none while the last one
-   * has not ended.
+   * Call when a schedule is due. Creates one run, however many occurrences have passed, and none while the previous run
+   * is live.
    */
   due(slot: number, now: number): void {
     const { state, journal, decisions, shard, logger } = this.options;
@@ -52,12 +53,15 @@ export class Schedules {
     let [latest, next] = [last, now + UNREADABLE_MS];
     try {
       const times = new CronSchedule(repeat!);
-      // After the clock was set back, the last run is yet to come.
+      // After the clock was set back, the time of the last run is in the future.
       if (tasks.notBefore[slot]! <= now || last > now) latest = times.last(now);
       next = Math.min(times.next(now), LAST_MS);
     } catch (error) {
-      // The broker that has accepted it may know more time zones.
-      logger.error({ shard, task: id, error }, 'a task does not repeat here: its times can not be read');
+      // The broker that accepted the schedule may know more time zones.
+      logger.error(
+        { shard, task: id, error },
+        'a schedule does not run on this broker: its cron expression or time zone is not supported',
+      );
     }
     const runs = latest !== last && !this.isLive(slot, runId(id, last));
     if (runs) this.run(slot, runId(id, latest), ttlMs, now);
@@ -80,7 +84,7 @@ export class Schedules {
     parcels.send({ destination: shard, mailbox, type: types.text(tasks.type[slot]!), entry }, now);
   }
 
-  /** Whether a task with this id is in the mailbox of the schedule, or on its way there, and has not ended. */
+  /** Whether a task with this id is live in the schedule's mailbox, or still in the outbox. */
   private isLive(schedule: number, id: string): boolean {
     const { state, holders } = this.options;
     const hash = this.hash(state.mailboxes.name(state.tasks.mailbox[schedule]!), id);

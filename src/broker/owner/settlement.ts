@@ -6,10 +6,10 @@ import type { ResultPayload } from '../../wire/native/result.ts';
 import type { Owner } from './owner.ts';
 
 /**
- * Settles a lease as its holder says in `bytes`. Call `Owner.settled` afterwards. A completion also counts from a
- * former holder, and the first one wins. Everything else is up to the current holder.
+ * Applies the settlement in `bytes` to a lease. Call `Owner.settled` afterwards. A completion is also accepted from a
+ * former holder, and the first one wins. Only the current holder may fail or release the task.
  *
- * @throws HubError `precondition` if it is too late.
+ * @throws HubError `precondition` if the lease has ended.
  */
 export function settle(
   { holders, endings, throttling }: Owner,

@@ -21,25 +21,25 @@ import { idHashesIn, readTasks } from '../../wire/records/tasks-record.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
 
-/** Receives what follows from each record, for the owner that serves the shard. A replay does not need it. */
+/** Notifies the serving owner of the changes that each record makes. A replay has no listener. */
 export interface StateListener {
   /** A new task or result has arrived in its mailbox. */
   arrived(slot: number): void;
-  /** A task or result has arrived that was in a mailbox of another shard before. */
+  /** A task or result has been migrated here from another shard. */
   movedHere(slot: number): void;
-  /** A task is back in its mailbox, because it was released or revived. */
+  /** A task is back in its mailbox, because it was released or redriven. */
   queued(slot: number): void;
   /** A broadcast waits to be fanned out. */
   broadcast(slot: number): void;
-  /** The log has the lease of the task now. */
+  /** The lease of the task is committed. */
   leased(slot: number): void;
-  /** The task has become a dead letter, or its kept result has taken its place. */
+  /** The task has become a dead letter, or has been replaced by its kept result. */
   died(slot: number): void;
-  /** The slot is about to be free. */
+  /** The slot is about to be freed. */
   ending(slot: number): void;
-  /** A task has arrived whose id was already known. The owner must write that it is dropped. */
+  /** A task with a known id has arrived. The owner must write a `drop` for it. */
   duplicate(order: number, tag: number): void;
-  /** There is a new parcel for that shard. */
+  /** The outbox has a new message for that shard. */
   posted(destination: number): void;
   /** An owner has begun a later epoch: this one, or another. */
   epochBegan(): void;
@@ -47,7 +47,7 @@ export interface StateListener {
 
 type Past = Pick<CopiedTask, 'attempts' | 'deliveries' | 'death'>;
 
-/** Ignores all of it, as a replay does. */
+/** The listener during a replay. */
 export const IGNORED: StateListener = {
   arrived() {},
   movedHere() {},
@@ -63,9 +63,8 @@ export const IGNORED: StateListener = {
 
 /** Applies the records of a shard's log to its state. Pure: the same records always give the same state. */
 export class StateMachine implements TasksVisitor, OwnerOperations {
-  /** Is told what follows from the records. */
   applied: StateListener = IGNORED;
-  /** The latest time that an owner has written, in Unix milliseconds. If the clock was set back, it is yet to come. */
+  /** The latest timestamp in an owner record, in Unix milliseconds. In the future if the clock was set back. */
   latest = 0;
   private readonly state: ShardState;
   private readonly known: TextCache;
@@ -96,7 +95,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   private tag = 0;
   private now = 0;
   private names: readonly string[] = [];
-  /** The record's names as numbers of mailboxes and types, looked up when they are first needed. */
+  /** The mailbox and type ids of the record's names, looked up lazily. */
   private mailboxIds: number[] = [];
   private typeIds: number[] = [];
   /** Number of tasks that the current owner record has fanned out so far. */
@@ -104,7 +103,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   /** The parts of the checkpoint that is being applied. */
   private readonly parts = new CheckpointParts();
 
-  /** `known` caches decoded names, and all shards of a broker may share it. `key` is the log's key for id hashes. */
+  /** `textCache` may be shared by all shards of a broker. `key` is the log's key for id hashes. */
   constructor(state: ShardState, known: TextCache, key: IdKey) {
     this.state = state;
     this.key = key;
@@ -114,8 +113,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   /**
    * Applies a record.
    *
-   * @throws HubError `corrupt` if it can't be read, or `precondition` if a later version has written it. What comes
-   * before the unreadable place has been applied.
+   * @throws HubError `corrupt` if it is unreadable, or `precondition` if a later version wrote it. The part before the
+   * unreadable position has been applied.
    */
   apply(sequence: number, subject: Subject, bytes: Uint8Array): void {
     const { state } = this;
@@ -123,7 +122,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.sequence = sequence;
     this.bytes = bytes;
     this.batch = NONE;
-    // It was lost, and a repair has put this in its place.
+    // An empty record is the placeholder that a repair writes for a lost one.
     if (bytes.length === 0) return;
     try {
       if (subject === 'tasks') readTasks(bytes, this.scratch, this.known, this);
@@ -141,19 +140,19 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 
   /**
-   * Registers the id of a task that arrived while it was unknown which ids were known. If the id is known, drops the
-   * task.
+   * Registers the id of a task that was added before the deduplication window was restored. Drops the task if it is a
+   * duplicate.
    */
   know(slot: number): void {
     const { tasks, batches, mailboxes } = this.state;
     this.scratch.read(new ByteReader(batches.bytes(tasks.batch[slot]!)), tasks.offset[slot]!);
     const { a, b, c, d } = this.scratch;
-    // The entry of a copy is that of the broadcast.
+    // A copy of a broadcast stores the entry of the broadcast, with the broadcast's hash.
     const copy = (tasks.flags[slot]! & Flag.once) !== 0;
     const first = copy ? copied(a, mailboxes.name(tasks.mailbox[slot]!)) : a;
     const other = this.slotOf(first, b, c, d);
     const isNewer = tasks.kind[slot] === Kind.schedule && this.isOutdated(other, this.bodyOf(slot));
-    // Without a checkpoint, nobody has said yet which one to drop.
+    // Without a checkpoint, no record has decided yet which of the two to drop.
     if (isNewer) this.giveWay(other);
     if (isNewer || other === NONE) this.state.know(slot, first, b, c, d);
     else this.giveWay(slot);
@@ -205,7 +204,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     else this.applied.arrived(slot);
   }
 
-  /** Makes room for a schedule, if there is one with the same id that says something else. */
+  /** Drops the existing schedule with the same id, if the new one differs from it. */
   private replace({ a, b, c, d, offset }: Entry): void {
     const slot = this.slotOf(a, b, c, d);
     if (this.isOutdated(slot, entryBody(this.bytes, offset))) this.giveWay(slot);
@@ -218,7 +217,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     return entry < 0 ? NONE : dedup.slot(entry);
   }
 
-  /** Whether the slot holds a schedule that says something else than `schedule`. */
+  /** Whether the slot holds a schedule that differs from `schedule`. */
   private isOutdated(slot: number, schedule: Uint8Array): boolean {
     if (slot === NONE || this.state.tasks.kind[slot] !== Kind.schedule) return false;
     return !isSameSchedule(this.bodyOf(slot), schedule);
@@ -229,7 +228,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     return entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
   }
 
-  /** Drops a task that has the id of another one. The owner must write that, too. */
+  /** Drops a task that has the id of another one. The owner must write a `drop` for it. */
   private giveWay(slot: number): void {
     const { state } = this;
     const [order, tag] = [state.tasks.order[slot]!, state.tasks.tag[slot]!];
@@ -239,7 +238,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.applied.duplicate(order, tag);
   }
 
-  /** Adds a task that another shard has sent with everything that is known of it. */
+  /** Adds a task that another shard has migrated here with its state. */
   private moved({ offset }: Entry): void {
     const { arrival, state } = this;
     const { task, start } = readMoved(this.bytes, offset);
@@ -258,7 +257,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.applied.movedHere(slot);
   }
 
-  /** Sets what has become of a task before it came into this slot. */
+  /** Restores the state of a copied or migrated task. */
   private restore(slot: number, { attempts, deliveries, death }: Past): void {
     const { tasks } = this.state;
     tasks.attempts[slot] = attempts;
@@ -366,12 +365,12 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       state.relocate(known, this.batch, offset);
       return;
     }
-    // The log has lost the record that its writer knew, and another task has got that order, or may get it. A replay
-    // may not see the other one, so the owner must write that this one is dropped.
+    // The log has lost the record that the writer of the copy saw, and another task has or may get the same order. A
+    // replay may not see that other task, so the owner must write a `drop` for this one.
     const isTaken = state.knowing && state.at(task.order) !== NONE;
     if (isTaken || task.order >= orderOf(this.sequence, 0)) return this.duplicate(task);
     this.readEntry(bytes);
-    // Another schedule has taken its place while this was on its way to the log. The owner is about to drop this one.
+    // Another schedule replaced this one while the copy was being written. The owner is about to drop it.
     if (arrival.kind === Kind.schedule && this.slotOf(arrival.a, arrival.b, arrival.c, arrival.d) !== NONE)
       return;
     arrival.order = task.order;
@@ -381,7 +380,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     arrival.deadline = task.deadline;
     arrival.flags = task.flags;
     if (task.flags & Flag.once) {
-      // The entry is that of the broadcast.
+      // A copy of a broadcast stores the entry of the broadcast.
       arrival.kind = Kind.task;
       arrival.a = copied(arrival.a, task.mailbox);
     }
@@ -481,7 +480,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 }
 
-/** The first word of the id hash of a copy. The entry has that of the broadcast. */
+/** The first word of the id hash of a broadcast's copy, given that of the broadcast. */
 function copied(word: number, mailbox: string): number {
   return rehashed(word, broadcastBeside(mailbox), mailbox);
 }

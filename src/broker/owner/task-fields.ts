@@ -5,15 +5,15 @@ import type { TaskFields } from '../../wire/native/task-scan.ts';
 import { taskFacts } from '../../wire/native/task-scan.ts';
 import { entryBody, entryOrigin } from '../../wire/records/entry.ts';
 
-/** What the publisher has said about the task in this slot. */
+/** Decodes the fields of the task in this slot. */
 export function fieldsOf({ tasks, batches }: ShardState, slot: number): TaskFields {
   return taskFacts(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
 }
 
-/** The mailbox that the publisher has named. If that is split, a part of it holds the task. */
+/** The mailbox that the publisher addressed. For a split capability, the task is in one of its partitions. */
 export function addresseeOf(state: ShardState, slot: number): string {
   const name = state.mailboxes.name(state.tasks.mailbox[slot]!);
-  // Other brokers may know before this one that it is split.
+  // Other brokers may learn of the split before this one.
   const part = name.includes('~') ? laneOf(name) : undefined;
   return part && fieldsOf(state, slot).to === part.base ? part.base : name;
 }
@@ -23,7 +23,7 @@ export function originOf({ tasks, batches }: ShardState, slot: number): string {
   return entryOrigin(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
 }
 
-/** Who gets the result: `agent#session`, or `agent` if any session of the agent may take it. */
+/** The recipient of the result: `agent#session`, or `agent` if any session of the agent may receive it. */
 export function recipientOf(
   state: ShardState,
   slot: number,

@@ -5,10 +5,7 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import type { LeaseName } from '../../wire/native/lease.ts';
 import type { LeaseTable } from './lease-table.ts';
 
-/**
- * When there are this many gates, those of mailboxes that are gone are removed if they have nothing to remember; then
- * again each time the number has doubled.
- */
+/** At this many gates, the idle gates of deleted mailboxes are removed; then again each time the number has doubled. */
 const MANY = 1000;
 
 const ABORT_GRACE_MS = 10_000;
@@ -17,9 +14,9 @@ const ABORT_GRACE_MS = 10_000;
 export interface ThrottlingOptions {
   readonly state: ShardState;
   readonly holders: LeaseTable;
-  /** Returns the current throttles, which are another object after each change. */
+  /** Returns the current throttles. Each change yields a new object. */
   readonly throttles: () => Throttles;
-  /** Looks whether the mailbox can deliver something. */
+  /** Dispatches the mailbox. */
   readonly look: (mailbox: number) => void;
   readonly clock: Clock;
   /** How long an aborted handler counts as running if its worker does not settle it, in milliseconds. Default: 10 s. */
@@ -33,12 +30,12 @@ interface Stopping {
 }
 
 /**
- * Enforces the throttles of a shard's mailboxes. They hold exactly, across the whole cluster, because only one broker
- * delivers the tasks of a mailbox. When another broker takes over the shard, or the throttles change, the starts of the
- * current period are forgotten. Running tasks still count.
+ * Enforces the throttles of a shard's mailboxes. They are exact across the cluster, because only one broker delivers
+ * the tasks of a mailbox. When another broker takes over the shard, or the throttles change, the starts of the current
+ * period are forgotten. Running tasks still count.
  *
- * An aborted task counts as running until its worker settles the lease or the grace time is over. Only the owner that
- * aborted it knows that.
+ * An aborted task counts as running until its worker settles the lease or the grace period ends. That state is only in
+ * the memory of the owner that aborted it.
  */
 export class Throttling {
   private readonly options: ThrottlingOptions;
@@ -66,14 +63,14 @@ export class Throttling {
     return pace && this.open(name, pace);
   }
 
-  /** A task is not running any more. */
+  /** Call when a task has stopped running. */
   ended(slot: number): void {
     if (this.gates.size === 0) return;
     const { tasks, mailboxes } = this.options.state;
     this.gates.get(mailboxes.name(tasks.mailbox[slot]!))?.ended(slot);
   }
 
-  /** The holder of a task is told to stop. If running tasks are limited in its mailbox, the lease keeps its slot. */
+  /** Call when the holder of a task is told to abort. The lease keeps counting against a concurrency limit. */
   aborted(slot: number): void {
     const { state, holders, clock, abortGraceMs = ABORT_GRACE_MS } = this.options;
     const gate = this.gate(state.tasks.mailbox[slot]!);
@@ -83,7 +80,7 @@ export class Throttling {
     this.stopping.set(key, { mailbox: gate.name, grace: clock.after(abortGraceMs, () => this.release(key)) });
   }
 
-  /** A worker has settled a lease, which may have been aborted. */
+  /** Call when a worker has settled a lease, which may have been aborted. */
   settled(lease: LeaseName): void {
     if (this.stopping.size > 0) this.release(leaseKey(lease));
   }
@@ -95,7 +92,7 @@ export class Throttling {
     this.stopping.delete(key);
     const gate = this.gates.get(stopping.mailbox);
     gate?.ended(key);
-    // Not now: the caller may be in the middle of a batch of settlements.
+    // Deferred, because the caller may be in the middle of a batch of settlements.
     this.options.clock.soon(() => gate?.look());
   }
 
@@ -111,7 +108,7 @@ export class Throttling {
     return gate;
   }
 
-  /** Replaces the throttles. Tasks that are already running count. */
+  /** Replaces the throttles. Tasks that are already running count against the new ones. */
   private change(throttles: Throttles): void {
     const { state, holders } = this.options;
     this.throttles = throttles;
@@ -150,20 +147,22 @@ export class Gate {
     return this.pace.running < Infinity;
   }
 
-  /** Milliseconds until another task may start; 0: now, `Infinity`: when a running one has ended. */
+  /** Milliseconds until another task may start; `Infinity` if a running task must end first. */
   wait(): number {
     if (this.running.size >= this.pace.running) return Infinity;
     const now = this.options.clock.elapsed();
     return Math.max(0, ...this.starts.map((starts) => starts.wait(now)));
   }
 
-  /** Whether it has nothing to remember. */
+  /** Whether the gate has no state worth keeping. */
   isIdle(): boolean {
     const now = this.options.clock.elapsed();
     return this.running.size === 0 && this.starts.every((starts) => starts.recent(now) === 0);
   }
 
-  /** Whether another task may start now. If it only takes time, the mailbox is looked at again when that has passed. */
+  /**
+   * Whether another task may start now. If a rate limit blocks it, schedules a dispatch for when the limit allows it.
+   */
   passes(): boolean {
     const ms = this.wait();
     if (ms > 0 && ms < Infinity && !this.waits) {
@@ -190,7 +189,7 @@ export class Gate {
     this.running.delete(task);
   }
 
-  /** Has the dispatcher check whether the mailbox can deliver something. */
+  /** Dispatches the gate's mailbox. */
   look(): void {
     const { state, look } = this.options;
     const mailbox = state.mailboxes.find(this.name);

@@ -1,17 +1,16 @@
 import { SlotHeap } from '../../std/collections/heap.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 
-/** What alarms go by. */
 type AlarmClock = Pick<Clock, 'now' | 'after'>;
 
-/** The longest wait of a timer, in milliseconds. Changes of the clock are noticed by then. */
+/** The longest wait of the underlying timer, in milliseconds, which bounds the time to notice a clock change. */
 const LONGEST_MS = 60_000;
-/** The most alarms that ring at once. Others have their turn before the next ones do. */
+/** How many timers fire before the queue yields to the event loop. */
 const TOGETHER = 1000;
 
 /**
- * Up to one alarm per task, with a single timer for all of them. Times are in milliseconds by `clock.now`, which may be
- * the wall clock, or a stopwatch for those that must not depend on it.
+ * At most one timer per task, multiplexed onto a single timer. Times are in milliseconds of `clock.now`, which may be
+ * the wall clock or a monotonic one.
  */
 export class TimerQueue {
   private readonly clock: AlarmClock;
@@ -21,27 +20,27 @@ export class TimerQueue {
   private timerAt = -Infinity;
 
   /**
-   * `ring` gets the slots of tasks whose time has come, once the alarms are {@link open}. It may set alarms. Those that it
-   * does not take come again.
+   * `fire` gets the slots whose timers have expired, after {@link open}. It may set timers. Slots that it does not
+   * consume fire again.
    */
   constructor(clock: AlarmClock, fire: (slots: Iterable<number>) => void) {
     this.clock = clock;
     this.fire = fire;
   }
 
-  /** Lets alarms ring from now on. Those that are overdue ring at once. */
+  /** Starts firing. Overdue timers fire at once. */
   open(): void {
     this.timerAt = Infinity;
     this.arm();
   }
 
-  /** Sets the alarm of a task to a time. It replaces the former one. */
+  /** Sets or replaces the timer of a task. */
   set(slot: number, at: number): void {
     this.heap.push(slot, at);
     this.arm();
   }
 
-  /** Sets the alarm of a task to `ms` from now. */
+  /** Sets the timer of a task to `ms` from now. */
   after(slot: number, ms: number): void {
     this.set(slot, this.clock.now() + ms);
   }
@@ -50,7 +49,7 @@ export class TimerQueue {
     this.heap.remove(slot);
   }
 
-  /** Lets no alarm ring any more. */
+  /** Stops firing for good. */
   close(): void {
     this.timer?.cancel();
     this.timerAt = -Infinity;

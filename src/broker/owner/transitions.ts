@@ -28,11 +28,11 @@ export interface DeliveryDefaults {
   readonly maxAttempts: number;
   readonly backoffInitialMs: number;
   readonly backoffMaxMs: number;
-  /** How long one attempt may take, in milliseconds; 0: as long as its worker lives. */
+  /** The run-time limit of one attempt, in milliseconds; 0 means unlimited. */
   readonly maxRunMs: number;
 }
 
-/** Who has ended a task, and the payload of their answer. */
+/** The executor of a failed task, and what it returned. */
 export interface Answer {
   readonly executor: string;
   readonly payload: ResultPayload | undefined;
@@ -44,7 +44,7 @@ const NOBODY: Answer = { executor: '', payload: undefined };
 
 const LOST = 'its worker died, or lost its connection, while it had the task';
 
-/** A task is no suspect if its worker has lived with it for so long: the network fails more often than that. */
+/** A task is not a suspect if its worker survived this long with it: a network failure is more likely. */
 const HARMLESS_MS = 3_600_000;
 
 /** Options of {@link Transitions}. */
@@ -63,15 +63,15 @@ export interface EndingsOptions {
 }
 
 /**
- * Ends deliveries, and tasks. Each decision goes to the journal together with the result for the requester, in one
- * record, so that a crash can't separate them.
+ * The transitions that end a delivery or a task: complete, retry, requeue, dead-letter, cancel. Each is written to the
+ * journal in the same record as the result for the requester, so that a crash can't separate them.
  */
 export class Transitions {
   private readonly options: EndingsOptions;
-  /** Tasks that may be answered by name, and outcomes of answers, as long as the log does not have them. */
+  /** The uncommitted pending replies, and the outcomes of uncommitted results for pending replies. */
   private readonly expected = new PendingReplies();
   private readonly answers = new Map<string, number>();
-  /** Why the latest attempts have failed, by the order of their tasks. Only for people, so the log does not have them. */
+  /** The error of each task's last failed attempt, by order. Only for display, so it is not in the log. */
   private readonly failures = new BoundedCache<string>(1_000, (error) => 1 + error.length / 200);
 
   constructor(options: EndingsOptions) {
@@ -84,8 +84,8 @@ export class Transitions {
   }
 
   /**
-   * A worker has completed the task. If its result can't be kept as it should, the task has failed, so that its requester
-   * hears of it now and not after a crash; the result comes with that news.
+   * Completes the task. If a `keep_result` result is too large to keep, the task fails instead, so that the requester
+   * learns of the problem now and not after a crash. The failure carries the payload.
    */
   succeed(slot: number, executor: string, answer: ResultPayload | undefined, now: number): void {
     const { state, holders, parcels } = this.options;
@@ -96,7 +96,7 @@ export class Transitions {
     this.finish(slot, Outcome.succeeded, executor, '', answer, now);
   }
 
-  /** Cancels a task: tells its requester, and whoever works on it. Returns false if its end was already decided. */
+  /** Cancels a task, and notifies its requester and its holder. Returns false if the task has already ended. */
   cancel(slot: number, reason: string, now: number): boolean {
     const { holders } = this.options;
     if (holders.isOver(slot)) return false;
@@ -106,7 +106,7 @@ export class Transitions {
     return true;
   }
 
-  /** Ends a task that was only given to listeners. If its requester wants a result, that may still come. */
+  /** Finishes a task that only listeners received. If its requester wants a result, records a pending reply. */
   delivered(slot: number, now: number): void {
     const { state, journal } = this.options;
     if (state.tasks.flags[slot]! & Flag.answers && state.tasks.kind[slot] === Kind.task) {
@@ -122,35 +122,35 @@ export class Transitions {
     } else this.finishSilently(slot, Outcome.delivered, now);
   }
 
-  /** A task with this id that was {@link delivered} and may still be answered, in this mailbox or in any. */
+  /** The pending reply of a {@link delivered} task with this id, in this mailbox or in any. */
   awaited(id: string, mailbox?: string): Awaited | undefined {
     return this.awaitedWhere(id, (one) => mailbox === undefined || one === mailbox);
   }
 
-  /** The latest of these tasks whose mailbox `fits`. */
+  /** The latest pending reply with this id whose mailbox `matches`. */
   awaitedWhere(id: string, fits: (mailbox: string) => boolean): Awaited | undefined {
     const open = (mailbox: string): boolean => fits(mailbox) && !this.answers.has(`${id}\n${mailbox}`);
     return this.expected.find(id, open) ?? this.options.state.awaiting.find(id, open);
   }
 
-  /** The latest task with this id that has got its result already, and whose mailbox `fits`. */
+  /** The latest task with this id that already has its result and whose mailbox `matches`. */
   answeredWhere(id: string, fits: (mailbox: string) => boolean): Awaited | undefined {
     const { awaiting, answered } = this.options.state;
     const coming = (mailbox: string): boolean => fits(mailbox) && this.answers.has(`${id}\n${mailbox}`);
     return this.expected.find(id, coming) ?? awaiting.find(id, coming) ?? answered.find(id, fits);
   }
 
-  /** The outcome of an answer that is not in the log yet. */
+  /** The outcome of an uncommitted result for a pending reply. */
   comingOutcome(id: string, mailbox: string): number | undefined {
     return this.answers.get(`${id}\n${mailbox}`);
   }
 
-  /** Why the latest attempt of a task has failed; empty if none has, or it is forgotten. */
+  /** The error of the task's last failed attempt; '' if there is none or it was evicted. */
   failureOf(slot: number): string {
     return this.failures.get(this.options.state.tasks.order[slot]!) ?? '';
   }
 
-  /** Gives up a task whose deadline has passed. `isServed` says whether anybody works on its mailbox. */
+  /** Dead-letters a task whose deadline has passed. `isServed` says whether its mailbox has workers. */
   overdue(slot: number, isServed: boolean, now: number): void {
     const failure = this.failureOf(slot);
     const wait = isServed ? 'before it was delivered' : 'while nobody was there to work on it';
@@ -158,7 +158,7 @@ export class Transitions {
     this.expire(slot, 'deadline', `the deadline passed ${when}`, now);
   }
 
-  /** Gives up a task whose time has passed, if it is still in its mailbox. */
+  /** Dead-letters an expired task, if it is still queued. */
   expire(slot: number, reason: 'deadline' | 'retention', error: string, now: number): void {
     const { state, decisions } = this.options;
     if (decisions.decided[slot] !== PendingTransition.nothing || state.tasks.state[slot] !== State.queued)
@@ -167,33 +167,34 @@ export class Transitions {
   }
 
   /**
-   * Deletes a dead letter, a result, or a queued task, without telling anybody. Returns false if somebody has it.
+   * Deletes a dead letter, a result or a queued task without notifying anybody. Returns false if it is leased or has a
+   * pending transition.
    */
   purge(slot: number, now: number): boolean {
     const { state, decisions, journal } = this.options;
     const { tasks } = state;
     if (!state.isKept(slot)) return this.leave(slot, Outcome.cancelled, now);
     if (decisions.decided[slot] !== PendingTransition.nothing) return false;
-    // How its task ended stays known.
+    // A `drop` preserves the outcome of the task in the deduplication window.
     journal.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
     journal.touch();
     this.withhold(slot, PendingTransition.ending, now);
     return true;
   }
 
-  /** Ends a task that lives in another cluster now, and may come back from there. Returns false if somebody has it. */
+  /** Ends a task that was exported to another cluster and may be imported again. Returns false like {@link purge}. */
   markExported(slot: number, now: number): boolean {
     return this.leave(slot, Outcome.moved, now);
   }
 
-  /** Deletes a dead letter or a result, because of this setting of `retention`. */
+  /** Deletes a dead letter or a result, and counts it against this `retention` setting. */
   discard(slot: number, setting: string, now: number): void {
     if (this.purge(slot, now)) this.options.metrics.discarded.of(`retention.${setting}`).add();
   }
 
   /**
-   * Puts a dead letter back into its mailbox. Returns false if it is none, or was delivered too often to get another
-   * lease.
+   * Returns a dead letter to its mailbox. Returns false if the slot holds no dead letter, or the task has run out of
+   * delivery numbers.
    */
   redrive(slot: number): boolean {
     const { state, decisions, journal } = this.options;
@@ -208,7 +209,7 @@ export class Transitions {
     return true;
   }
 
-  /** Ends something without telling anybody: an acknowledged or expired result, or a purged task. */
+  /** Ends an entry without sending a result: an acknowledged or expired result, or a purged task. */
   finishSilently(slot: number, outcome: number, now: number): void {
     const { state, journal, recorder } = this.options;
     journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
@@ -218,8 +219,8 @@ export class Transitions {
   }
 
   /**
-   * A delivery has failed, or its lease has run out. Puts the task back into its mailbox after a pause, or gives it up
-   * if its attempts are used up.
+   * Handles a failed or timed-out attempt: requeues the task with a back-off, or dead-letters it if its attempts are
+   * exhausted.
    */
   retry(
     slot: number,
@@ -243,9 +244,9 @@ export class Transitions {
   }
 
   /**
-   * The worker that had the task was lost, because of the `killer` if that is known. That counts as an attempt, unless
-   * another task is to blame or earlier workers had lived longer or shorter with this one. What may have killed two
-   * workers becomes a suspect, and so does what has only one attempt left.
+   * Handles the loss of the task's worker. `culprit` is the task that crashed the worker, if known. The loss counts as
+   * an attempt, unless another task is the culprit or earlier workers survived longer or shorter with this task. A task
+   * that may have crashed two workers becomes a suspect, and so does one with a single attempt left.
    */
   lose(slot: number, killer: Suspect | undefined, now: number): void {
     const { state, holders, trials, shard } = this.options;
@@ -260,7 +261,7 @@ export class Transitions {
     const left = most - holders.attempts(slot) - (counts ? 1 : 0);
     const isSuspect = (isAlike ?? (flags & Flag.lost) !== 0) || left <= 1;
     const marks = isSuspect && livedMs < HARMLESS_MS ? Flag.lost | Flag.suspect : Flag.lost;
-    // What must not be tried twice is not tried twice, whoever is to blame.
+    // With `max_attempts = 1`, never redeliver, even if another task caused the crash.
     if (counts || most === 1 || tasks.kind[slot] !== Kind.task) this.retry(slot, LOST, 0, now, NOBODY, marks);
     else this.requeue(slot, now, 0, false, marks);
   }
@@ -272,7 +273,7 @@ export class Transitions {
     return entryMaxAttempts(state.batches.bytes(batch[slot]!), offset[slot]!) || delivery.maxAttempts;
   }
 
-  /** Puts the task back into its mailbox. If it was delivered too often to get another lease, gives it up. */
+  /** Requeues the task, or dead-letters it if it has run out of delivery numbers. */
   requeue(slot: number, now: number, notBefore = 0, counts = false, marks = 0): void {
     const { state, journal, holders, recorder } = this.options;
     const deliveries = holders.delivery(slot);
@@ -289,7 +290,7 @@ export class Transitions {
     this.withhold(slot, marks & Flag.lost ? PendingTransition.lost : PendingTransition.returning, now);
   }
 
-  /** Makes the task a dead letter, and tells its requester, with the answer of its worker. */
+  /** Dead-letters the task, and sends the failure to its requester. */
   deadLetter(slot: number, reason: DeathReason, error: string, now: number, by: Answer = NOBODY): void {
     const { state, journal, parcels, holders, recorder, metrics } = this.options;
     const { tasks } = state;
@@ -320,7 +321,7 @@ export class Transitions {
     type.dead.add();
   }
 
-  /** Sends a result of an {@link awaited} task. It is the last one if `outcome` is not 0. */
+  /** Sends a result for a {@link pendingReply}. The result is final if `outcome` is not 0. */
   resolve(id: string, awaited: Awaited, outcome: number, result: Uint8Array, now: number): void {
     const { journal, parcels, metrics } = this.options;
     const { mailbox, type, requester, acceptedAt, deliveredAt } = awaited;
@@ -338,7 +339,7 @@ export class Transitions {
     journal.after(() => this.answers.delete(key));
   }
 
-  /** Sends the task to another shard, in this parcel. Here it ends with this outcome. */
+  /** Ends the task here with this outcome, and sends it to another shard in `message`. */
   send(slot: number, outcome: number, parcel: Omit<OutboxMessageFields, 'number'>, now: number): void {
     const { state, journal, parcels } = this.options;
     journal.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
@@ -370,7 +371,7 @@ export class Transitions {
     this.withhold(slot, PendingTransition.ending, now);
   }
 
-  /** Keeps the task from everybody until the decision is in the log. */
+  /** Marks the transition as pending, so that the task is not delivered until the transition is committed. */
   private withhold(slot: number, decided: number, now: number): void {
     const { decisions, holders } = this.options;
     decisions.decided[slot] = decided;

@@ -1,21 +1,21 @@
 import { grown, NONE } from '../../core/shard/task-table.ts';
 
-/** What the owner has decided about a task, as long as that is not in the log. */
+/** The transition of a task that the owner has made but the log has not committed yet. */
 export const PendingTransition = {
   nothing: 0,
   /** Delivered. The lease is still to be written. */
   leasing: 1,
-  /** On its way back to its mailbox, because its worker was lost. If that comes back first, it may go on. */
+  /** Being requeued because its worker was lost. The worker may still reclaim it. */
   lost: 2,
-  /** On its way back to its mailbox. */
+  /** Being requeued. */
   returning: 3,
-  /** Completed, cancelled, or given up. */
+  /** Completed, cancelled or dead-lettered. */
   ending: 4,
-  /** On its way to another shard. */
+  /** Being migrated to another shard. */
   moving: 5,
 } as const;
 
-/** Columns beside the task table, for what only a live owner has to know. */
+/** Columns beside the task table, for state that only the serving owner needs. */
 export class Uncommitted {
   decided = new Uint8Array(0);
   /** Id of the attachment that holds the task, or `NONE`. */
@@ -33,7 +33,7 @@ export class Uncommitted {
     this.deliveredAt = grown(this.deliveredAt, new Float64Array(capacity));
   }
 
-  /** Forgets the decision and the holder. */
+  /** Clears the pending transition and the holder. */
   clear(slot: number): void {
     this.decided[slot] = PendingTransition.nothing;
     this.holder[slot] = NONE;

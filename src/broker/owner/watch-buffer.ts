@@ -19,9 +19,9 @@ import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import { addresseeOf, fieldsOf } from './task-fields.ts';
 import type { LeaseTable } from './lease-table.ts';
 
-/** How long a mailbox is recorded after somebody has read its events, in milliseconds. */
+/** How long a mailbox is recorded after its events were last read, in milliseconds. */
 const INTEREST_MS = 10_000;
-/** The most events that are kept, and that are recorded in a second: each delays the tasks by about 15 µs. */
+/** The maximum number of events in the buffer, and per second: each one delays tasks by about 15 µs. */
 const MOST = 2000;
 const MOST_BYTES = 2 * 1024 * 1024;
 /** The size of an event without the task, in bytes. */
@@ -41,20 +41,19 @@ export interface RecorderOptions {
 }
 
 /**
- * Records what happens to the tasks of those mailboxes that somebody watches. Whoever watches reads again and again, so
- * there is nobody to deliver to, or to wait for. It uses no timers and no randomness either: a simulation checks that
- * everything happens as if nobody watched.
+ * Buffers recent task events of watched mailboxes for `WatchTasks`. Watchers poll, so the owner never delivers to them
+ * or waits for them. The buffer uses no timers and no randomness: a simulation checks that watching changes nothing.
  */
 export class WatchBuffer {
   private readonly options: RecorderOptions;
-  /** The mailboxes that are recorded, and when somebody has last read their events. */
+  /** The watched mailboxes, and when their events were last read. */
   private readonly watched = new Map<string, number>();
   private events: Recorded[] = [];
   private bytes = 0;
-  /** The number of the last event, and of the last one that is missing. */
+  /** The number of the last event, and of the last one that was dropped. */
   private last = 0;
   private missing = 0;
-  /** Tells positions in this record from those of other owners. */
+  /** Distinguishes the cursors of this buffer from those of other owners. */
   private readonly name: string;
 
   constructor(options: RecorderOptions) {
@@ -62,7 +61,7 @@ export class WatchBuffer {
     this.name = Math.floor(options.clock.now() * 1000).toString(36);
   }
 
-  /** Returns what has happened since the position `after`. */
+  /** Returns the events after the cursor `after`. */
   read({ mailbox, types, after }: WatchTasksRequest): WatchTasksResponse {
     const [name, number] = after.split('.');
     const isOurs = name === this.name;
@@ -78,7 +77,7 @@ export class WatchBuffer {
     return create(WatchTasksResponseSchema, { events, next, incomplete: after !== '' && !isWhole });
   }
 
-  /** A task has arrived. */
+  /** Records the arrival of a task. */
   arrived(slot: number): void {
     if (this.watched.size === 0) return;
     const isDelayed = this.options.state.tasks.notBefore[slot]! > this.options.clock.now();
@@ -86,8 +85,8 @@ export class WatchBuffer {
   }
 
   /**
-   * The task is in that state from now on. Call this before its holder is forgotten. By default, the executor is that
-   * holder. `isNew`: the event has the whole task.
+   * Records that the task has entered `state`. Call before its lease is released, because the executor defaults to the
+   * holder. With `isNew`, the event includes the whole task.
    */
   record(slot: number, state: TaskState, error = '', executor = '', isNew = false): void {
     if (this.watched.size === 0) return;
@@ -115,12 +114,12 @@ export class WatchBuffer {
       error: clipped(error),
     });
     const body = entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
-    // A copy, because the payload would keep all of its record in memory.
+    // Copy, because a view would keep the whole record in memory.
     if (isNew) event.task = fromBinary(TaskSchema, Uint8Array.from(body));
     this.add({ number, bytes: LEAST + (isNew ? body.length : 0), event });
   }
 
-  /** Call this now and then. Stops recording what nobody has read for a while. */
+  /** Call periodically. Stops recording mailboxes that have not been read for a while. */
   rest(): void {
     if (this.watched.size === 0) return;
     const since = this.options.clock.elapsed() - INTEREST_MS;

@@ -6,7 +6,7 @@ import { compareVersions } from '../../std/semver.ts';
 export interface Assignment {
   /** The id of the owning broker, by shard; '' if there was no broker to assign. */
   readonly owners: readonly string[];
-  /** Brokers that were chosen by hand, by shard. */
+  /** Manually chosen owners, by shard. */
   readonly pins: Readonly<Record<number, string>>;
 }
 
@@ -14,7 +14,7 @@ export interface Assignment {
 export interface Assignable {
   readonly id: string;
   readonly version: string;
-  /** A draining broker gets no shards, and the ones it has go to others. */
+  /** A draining broker gets no shards, and its shards move to other brokers. */
   readonly draining: boolean;
 }
 
@@ -26,7 +26,7 @@ export interface PoolMember extends Assignable {
 /** The assignment of a new cluster. */
 export const UNASSIGNED: Assignment = { owners: [], pins: {} };
 
-/** A broker while shards are being distributed. */
+/** A broker's state while shards are being distributed. */
 interface Hand {
   readonly id: string;
   readonly version: string;
@@ -43,7 +43,7 @@ interface Hand {
  *
  * - Shards go to brokers that aren't draining. If all are draining, everything stays where it is, and only shards
  *   without an owner are given to one of them.
- * - A pinned shard goes to its broker, unless that broker is draining. The pin ends when the broker is gone.
+ * - A pinned shard goes to its broker, unless that broker is draining. The pin is removed when the broker leaves.
  * - The other shards are distributed as evenly as possible. Without pins, the numbers of shards differ by one at most.
  * - No more shards move than necessary. Where there is a choice, brokers with newer versions get more, so that fewer
  *   shards have to move again during a rolling update.
@@ -70,11 +70,11 @@ export function assign(
 }
 
 /**
- * Applies {@link assign} to each pool: its shards go to its own brokers, or to nobody if it has none.
+ * Applies {@link assign} to each pool: its shards go to its own brokers, or stay unassigned if it has none.
  *
- * The shards of an abandoned pool, which has no brokers and is not named by any rule, go to the default pool.
- * Otherwise, every call that concerns all shards would wait for them. Shards of pools that this broker has not heard of
- * yet stay where they are.
+ * The shards of an abandoned pool, which has no brokers and is not named by any rule, go to the default pool. Otherwise
+ * every call that involves all shards would wait for them. Shards of pools that this broker does not know yet keep
+ * their owners.
  */
 export function assignPools(
   previous: Assignment,

@@ -19,8 +19,8 @@ export interface LoadCapacity {
 }
 
 /**
- * How busy a broker is, from 0 (idle) to 1 (full). The scarcest resource decides: a broker without free memory is full,
- * however idle its processor is.
+ * How busy a broker is, from 0 (idle) to 1 (full). The scarcest resource decides: a broker without free memory is full
+ * even if its CPU is idle.
  */
 export function loadScore(figures: LoadFigures, capacity: LoadCapacity): number {
   const score = Math.max(
@@ -37,7 +37,7 @@ function share(used: number, limit: number): number {
   return limit > 0 && used > 0 ? used / limit : 0;
 }
 
-/** What a full broker counts as free, so that one is chosen even if all are full. */
+/** The weight of a full broker, so that one is chosen even if all are full. */
 const LEAST_ROOM = 0.01;
 
 /** A broker that new sessions may be sent to. */
@@ -47,9 +47,8 @@ export interface Candidate {
 }
 
 /**
- * One of the brokers, or `undefined` if there are none. The more of a broker is free, the more often it is chosen. So
- * sessions that look for a place at the same time don't all go to the same one. `random01` is a uniform random number
- * in [0, 1).
+ * Picks a broker at random, weighted by free capacity, so that sessions that are redirected at the same time spread
+ * out. Returns `undefined` if there are no brokers. `random01` is a uniform random number in [0, 1).
  */
 export function anyWithRoom<T extends Candidate>(brokers: readonly T[], random01: number): T | undefined {
   const rooms = brokers.map(({ loadScore }) => LEAST_ROOM + 1 - loadScore);

@@ -1,23 +1,25 @@
 import { HubError } from '../../std/errors.ts';
 import type { PlacementRules } from './rules.ts';
 
-/** A group of brokers, and the shards that only they own: `shards` of them, beginning with number `first`. */
+/** A group of brokers and the contiguous range of shards that only they own: `shards` shards from number `first`. */
 export interface Pool {
   readonly name: string;
   readonly first: number;
   readonly shards: number;
 }
 
-/** The pools of a cluster. The shards of each follow those of the one before. The list only ever grows. */
+/** The pools of a cluster, with consecutive shard ranges. The list is append-only. */
 export type Pools = readonly Pool[];
 
-/** Which pools there are, and which mailboxes live in them. */
+/** The pools of a cluster and the rules that place mailboxes in them. */
 export interface Layout {
   readonly pools: Pools;
   readonly rules: PlacementRules;
 }
 
-/** The pool that every cluster has. It takes all mailboxes that no rule matches, unless the rules name another one. */
+/**
+ * The pool that every cluster has. It gets the mailboxes that no rule matches, unless the rules name another default.
+ */
 export const DEFAULT_POOL = 'default';
 
 /** Shard numbers are written with 16 bits. */
@@ -60,7 +62,7 @@ export function withPool(pools: Pools, name: string, shards: number): Pools {
   return [...pools, { name, first, shards }];
 }
 
-/** Says that a pool has no broker, and what to do about it. */
+/** The error message for a pool that has no broker. */
 export function withoutBroker(pool: string): string {
   return `the pool ${pool} has no broker; start one with --cluster-pool ${pool}, or change the placement rules`;
 }

@@ -11,7 +11,7 @@ export interface AgentRange {
   readonly last: number;
 }
 
-/** Sends some mailboxes to a pool. Exactly one of the other properties says which. */
+/** Places mailboxes in a pool. Exactly one of the other properties selects them. */
 export type PlacementRule =
   | { readonly pool: string; readonly range: AgentRange }
   /** A glob over whole agent ids, including the region. */
@@ -19,8 +19,8 @@ export type PlacementRule =
   /** Agents whose id ends with `@<region>`. */
   | { readonly pool: string; readonly region: string }
   /**
-   * A glob over task types. `spread` splits each matching capability into that many mailboxes, which may live in as
-   * many shards, but there is no order between them. Default 1.
+   * A glob over task types. `spread` splits each matching capability into that many partitions, which may live in
+   * different shards and have no order between them. Default 1.
    */
   | { readonly pool: string; readonly taskTypes: string; readonly spread?: number };
 
@@ -37,11 +37,11 @@ export interface PlacementRules {
 /** Where the rules place a mailbox. */
 export interface Placement {
   readonly pool: string;
-  /** How many mailboxes a capability is split into (see {@link partition}); 1 if it is not split. */
+  /** The number of partitions of a capability (see {@link partition}); 1 if it is not split. */
   readonly spread: number;
 }
 
-/** The highest number of mailboxes that a rule may split a capability into. */
+/** The maximum number of partitions of a capability. */
 export const MAX_SPREAD = 256;
 
 const MAX_RULES = 10_000;
@@ -88,9 +88,8 @@ export class PlacementTable {
   }
 
   /**
-   * Decides where a mailbox lives. Replies and dead letters live with the agent or capability that they belong to, and
-   * so do the lanes of a split capability. A broadcast lives nowhere, and gets the default pool. Rules match names
-   * without their namespace.
+   * Decides which pool a mailbox lives in. Replies, dead letters and partitions follow their agent or capability. The
+   * broadcast mailbox gets the default pool. Rules match names without their namespace.
    */
   place(mailbox: string): Placement {
     if (this.placements.length === 0) return this.otherwise;
@@ -121,17 +120,17 @@ export class PlacementTable {
 }
 
 /**
- * A capability with a `spread` of more than 1 is split into the lanes `type:ocr~0` to `type:ocr~<spread - 1>`. Returns
- * the one that `number`, a non-negative integer, selects. Returns the mailbox itself if `spread` is 1, or if the
- * mailbox already is a lane.
+ * A capability with a `spread` above 1 is split into the partitions `type:ocr~0` to `type:ocr~<spread - 1>`. Returns
+ * the partition that `number`, a non-negative integer, selects. Returns the mailbox itself if `spread` is 1 or the
+ * mailbox already is a partition.
  */
 export function partition(mailbox: string, spread: number, number: number): string {
   return spread === 1 || LANE.test(mailbox) ? mailbox : `${mailbox}~${number % spread}`;
 }
 
 /**
- * Splits the name of a lane, or of its dead letters: `type:ocr~3` → `type:ocr`, 3. `undefined` if the mailbox is not a
- * lane. Agents have none: `planner~3` is not a part of `planner`.
+ * Parses the name of a partition, or of its dead letters: `type:ocr~3` → `type:ocr`, 3. Returns `undefined` for any
+ * other mailbox. Agents have no partitions: `planner~3` is unrelated to `planner`.
  */
 export function laneOf(mailbox: string): { readonly base: string; readonly number: number } | undefined {
   const mark = LANE.exec(mailbox)?.index;
@@ -141,9 +140,9 @@ export function laneOf(mailbox: string): { readonly base: string; readonly numbe
 }
 
 /**
- * Checks placement rules.
+ * Validates placement rules.
  *
- * @throws HubError `invalid` if they don't make sense, naming the property: `placement.rules[2].range.last`.
+ * @throws HubError `invalid`, naming the property: `placement.rules[2].range.last`.
  */
 export function checkPlacementRules(document: PlacementRules, field = 'placement'): void {
   const { version, defaultPool, rules } = document;

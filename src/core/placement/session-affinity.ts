@@ -9,13 +9,13 @@ export interface BrokerLoad {
   readonly sessions: number;
 }
 
-/** Smaller differences than these are no reason to move sessions. */
+/** Imbalances below these tolerances don't move sessions. */
 const LOAD_SLACK = 0.2;
 const SESSIONS_SLACK = 1.1;
 
 /**
- * The broker that a session has the most to do with, according to `ties`. `undefined` if that is not more than twice as
- * much as with this broker, because a reconnect must be worth it.
+ * The broker with the highest affinity to a session. Returns `undefined` unless that is more than twice the affinity to
+ * this broker, because a reconnect has a cost.
  */
 export function preferredBroker(self: string, ties: ReadonlyMap<string, number>): string | undefined {
   let home: string | undefined;

@@ -4,7 +4,7 @@ import type { Layout, Pool } from './pools.ts';
 import { plainLayout, poolOf } from './pools.ts';
 import { capabilityMailbox, routingKey, shardOf, shardOfBytes } from '../mailbox-name.ts';
 
-/** How many places are cached. */
+/** The maximum number of cached locations. */
 const REMEMBERED = 100_000;
 const CAPABILITY = capabilityMailbox('');
 
@@ -12,13 +12,13 @@ const CAPABILITY = capabilityMailbox('');
 export interface Place {
   readonly pool: string;
   readonly shard: number;
-  /** If the mailbox is split, the mailboxes that take its tasks instead (see {@link partition}). */
+  /** The partitions that receive the tasks of a split capability (see {@link partition}); otherwise empty. */
   readonly partitions: readonly string[];
 }
 
 /**
- * Knows where every mailbox lives. This depends only on its name and the layout. As long as there are no rules, it is
- * the hash of the name modulo the number of shards in the default pool, and nothing else needs to be looked up.
+ * Maps mailboxes to shards, as a pure function of the name and the layout. Without rules, the shard is the hash of the
+ * name modulo the number of shards in the default pool, and needs no lookup.
  */
 export class ShardMap {
   private current: Layout;
@@ -34,7 +34,7 @@ export class ShardMap {
     this.change(layout);
   }
 
-  /** An atlas with only a default pool, which has that many shards. */
+  /** A map with only a default pool of `shards` shards. */
   static plain(shards: number): ShardMap {
     return new ShardMap(plainLayout(shards));
   }
@@ -48,7 +48,7 @@ export class ShardMap {
     return this.plainShards > 0;
   }
 
-  /** Whether no rules have ever been set, so that every mailbox is where it has always been. */
+  /** Whether rules have never been set, so that no mailbox has ever changed its shard. */
   get isUntouched(): boolean {
     return this.current.rules.version === 0;
   }
@@ -97,14 +97,14 @@ export class ShardMap {
     return poolOf(this.current.pools, shard)?.shards ?? 1;
   }
 
-  /** The mailboxes that take the tasks for this one: itself, or the lanes that it is split into. */
+  /** The mailboxes that receive the tasks for `mailbox`: its partitions, or itself. */
   partitions(mailbox: string): readonly string[] {
     if (this.plainShards > 0) return [mailbox];
     const { partitions } = this.place(mailbox);
     return partitions.length > 0 ? partitions : [mailbox];
   }
 
-  /** The one of its {@link partitions} that takes a task, given one word of the task's id hash. */
+  /** The partition that receives a task, given one word of the task's id hash. */
   partitionOf(mailbox: string, word: number): string {
     if (this.plainShards > 0) return mailbox;
     const { partitions } = this.place(mailbox);
@@ -114,12 +114,12 @@ export class ShardMap {
   private find(mailbox: string): Place {
     const { rules, pools } = this.current;
     const { pool: wanted, spread } = this.table.place(mailbox);
-    // Rules may name a pool that this broker has not heard of yet.
+    // Rules may name a pool that this broker does not know yet.
     const pool = this.pools.get(wanted) ?? this.pools.get(rules.defaultPool) ?? pools[0]!;
     const of = routingKey(mailbox);
     const isSplit = spread > 1 && of.startsWith(CAPABILITY);
     const part = isSplit ? laneOf(of) : undefined;
-    // Consecutive numbers put the lanes into as many different shards as possible.
+    // Consecutive numbers put the partitions into as many different shards as possible.
     const number = part ? fnv1aText(part.base) + part.number : fnv1aText(of);
     const count = isSplit && !part ? spread : 0;
     const partitions = Array.from({ length: count }, (_, index) => partition(mailbox, spread, index));

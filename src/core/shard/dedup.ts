@@ -9,16 +9,16 @@ const ID_BYTES = 16;
 const RING_RECORD_BYTES = ID_BYTES + 1;
 
 /**
- * The task ids that a shard knows: those of its live tasks, and the last `capacity` accepted ones.
+ * The deduplication window of a shard: the ids of its live tasks, and the last `capacity` accepted ids.
  *
  * An id is a 128-bit hash, given as four unsigned 32-bit words. It is referred to by its *entry*, a small integer that
- * stays the same for as long as the id is known. A live id has a slot (the place of its task in the caller's tables); a
- * finished one has an outcome, a byte whose meaning is up to the caller. An id that is neither live nor among the last
- * `capacity` is forgotten, and its entry is reused.
+ * is stable while the id is known. A live id has a slot (the row of its task in the caller's tables). A finished id has
+ * an outcome, a byte that the caller defines. An id that is neither live nor among the last `capacity` is evicted, and
+ * its entry is reused.
  *
  * Everything is in typed arrays, which grow with use and never shrink. Each id takes 22 bytes for its entry (28 right
- * after growing), 11 to 21 in the hash table and 4 to 8 in the ring. That is at most 60 bytes per id, counting the
- * highest number of ids that were ever known at once.
+ * after growing), 11 to 21 in the hash table and 4 to 8 in the ring: at most 60 bytes per id, at the peak number of
+ * known ids.
  */
 export class Dedup {
   /** How many accepted ids are remembered, whether they are live or not. */
@@ -78,8 +78,8 @@ export class Dedup {
   }
 
   /**
-   * Makes an id live with `slot`, and adds it to the ring as the latest accepted one. If the ring is full, the oldest
-   * id leaves it. An id that is already in the ring keeps its place there.
+   * Makes an id live with `slot`, and appends it to the ring, evicting the oldest id if the ring is full. An id that is
+   * already in the ring keeps its position.
    */
   accept(a: number, b: number, c: number, d: number, slot: number): number {
     const entry = this.adopt(a, b, c, d, slot);
@@ -137,7 +137,7 @@ export class Dedup {
   }
 
   /**
-   * Ends the life of an id with an outcome. If the id is no longer in the ring, it is forgotten and its entry becomes
+   * Marks an id as finished with an outcome. If the id is no longer in the ring, it is evicted and its entry becomes
    * invalid.
    */
   finish(entry: number, outcome: number): void {
@@ -278,7 +278,7 @@ export class Dedup {
     let hole = fold(ids[at]!, ids[at + 1]!, ids[at + 2]!, ids[at + 3]!) & mask;
     while (table[2 * hole] !== entry + 1) hole = (hole + 1) & mask;
     for (let cell = (hole + 1) & mask; table[2 * cell] !== 0; cell = (cell + 1) & mask) {
-      // An entry may move back into the hole, unless its probing starts behind the hole.
+      // An entry may move back into the hole, unless its probe sequence starts after the hole.
       if (((cell - table[2 * cell + 1]!) & mask) < ((cell - hole) & mask)) continue;
       table[2 * hole] = table[2 * cell]!;
       table[2 * hole + 1] = table[2 * cell + 1]!;
@@ -323,7 +323,7 @@ export class Dedup {
   }
 }
 
-/** Ids are already hashes, so it is enough that every word has an influence. */
+/** Ids are already hashes, so mixing the words with XOR is enough. */
 function fold(a: number, b: number, c: number, d: number): number {
   return (a ^ b ^ c ^ d) >>> 0;
 }

@@ -1,7 +1,7 @@
 import { keptMailbox } from '../mailbox-name.ts';
 import { grown } from './task-table.ts';
 
-/** What the name of a mailbox says about it. It is noted once, because names are rarely in the processor's cache. */
+/** The kind of a mailbox. Derived from the name once, because reading the name usually misses the CPU cache. */
 const Role = { other: 0, reply: 1, lane: 2, kept: 3 } as const;
 
 const KEPT = keptMailbox('');
@@ -42,17 +42,17 @@ export class Mailboxes {
     return name;
   }
 
-  /** Whether it is a lane: the replies to an agent for a single session. */
+  /** Whether the mailbox is the reply queue of a single session. */
   isLane(id: number): boolean {
     return this.roles[id] === Role.lane;
   }
 
-  /** Whether it is for the replies to an agent, which lanes are too. */
+  /** Whether the mailbox holds replies, for an agent or for one of its sessions. */
   isForReplies(id: number): boolean {
     return this.roles[id] === Role.reply || this.isLane(id);
   }
 
-  /** Whether it holds kept results. */
+  /** Whether the mailbox holds kept results. */
   isKept(id: number): boolean {
     return this.roles[id] === Role.kept;
   }
@@ -80,7 +80,7 @@ export class Mailboxes {
     this.references[id]!++;
   }
 
-  /** Removes a reference. The mailbox is forgotten with its last one. */
+  /** Removes a reference. The mailbox is deleted with its last reference. */
   release(id: number): void {
     if (--this.references[id]! > 0) return;
     this.ids.delete(this.name(id));

@@ -1,4 +1,4 @@
-/** Something that one shard decided and another one has to learn: a result for its requester. */
+/** An entry that this shard has committed and must forward to a shard's log, such as a result for its requester. */
 export interface OutboxMessage {
   /** Increases for each pair of shards. There are gaps where a new epoch begins. */
   readonly number: number;
@@ -6,15 +6,16 @@ export interface OutboxMessage {
   readonly type: string;
   /** The entry for the destination's record, ready to be copied. */
   readonly entry: Uint8Array;
-  /** The record of this shard that holds the parcel. The log must not be cut above it. */
+  /** The record of this shard that holds the message. The log must not be truncated past it. */
   readonly sequence: number;
 }
 
 /**
- * What a shard still has to forward to others, and what it has received from them.
+ * The transactional outbox of a shard: the messages that it still has to forward, and the high-water marks of the
+ * messages that it has received.
  *
- * Parcels are numbered for each pair of shards and forwarded in order. The receiver remembers the last number that it
- * accepted and ignores repeats. So each parcel arrives exactly once, no matter who crashes when.
+ * Messages are numbered per pair of shards and forwarded in order. The receiver remembers the last number that it
+ * accepted and ignores duplicates. So each message arrives exactly once, even if either side crashes.
  */
 export class Outbox {
   private readonly waiting: OutboxMessage[][] = [];
@@ -22,7 +23,7 @@ export class Outbox {
   private readonly lastForwarded: number[] = [];
   private readonly lastReceived: number[] = [];
 
-  /** `shards` is the initial number of shards. It grows as more of them appear. */
+  /** `shards` is the initial number of shards. The outbox grows when it sees higher shard numbers. */
   constructor(shards: number) {
     if (shards > 0) this.know(shards - 1);
   }
@@ -32,17 +33,17 @@ export class Outbox {
     return this.waiting.length;
   }
 
-  /** The number of the last parcel for that shard. */
+  /** The number of the last message for the destination. */
   issued(destination: number): number {
     return this.lastIssued[destination] ?? 0;
   }
 
-  /** The parcels for that shard that have not been forwarded yet, in order. */
+  /** The messages for the destination that have not been forwarded yet, in order. */
   pending(destination: number): readonly OutboxMessage[] {
     return this.waiting[destination] ?? [];
   }
 
-  /** Whether there is such a parcel among those that have not been forwarded yet. */
+  /** Whether a pending message satisfies the predicate. */
   has(wanted: (parcel: OutboxMessage) => boolean): boolean {
     return this.waiting.some((parcels) => parcels.some(wanted));
   }
@@ -51,7 +52,7 @@ export class Outbox {
     return this.waiting.reduce((sum, parcels) => sum + parcels.length, 0);
   }
 
-  /** Adds a parcel. Ignores it if it is already known, as after replaying a record. */
+  /** Adds a message. Ignores one that is already known, as after replaying a record. */
   add(destination: number, parcel: OutboxMessage): void {
     this.know(destination);
     if (parcel.number <= this.lastIssued[destination]!) return;
@@ -59,7 +60,7 @@ export class Outbox {
     if (parcel.number > this.lastForwarded[destination]!) this.waiting[destination]!.push(parcel);
   }
 
-  /** Notes that all parcels up to that number are in the other shard's log. */
+  /** Records that all messages up to `upTo` are in the destination's log. */
   forwarded(destination: number, upTo: number): void {
     this.know(destination);
     if (upTo <= this.lastForwarded[destination]!) return;
@@ -71,7 +72,7 @@ export class Outbox {
     parcels.splice(0, count);
   }
 
-  /** Notes a parcel from that shard. Returns false if it was received before. */
+  /** Records a message from `source`. Returns false for a duplicate. */
   receive(source: number, number: number): boolean {
     this.know(source);
     if (number <= this.lastReceived[source]!) return false;
@@ -79,7 +80,7 @@ export class Outbox {
     return true;
   }
 
-  /** The lowest sequence number of a record that holds a parcel not yet forwarded, or `Infinity`. */
+  /** The lowest sequence number of a record that holds a pending message, or `Infinity`. */
   oldest(): number {
     let oldest = Infinity;
     for (const parcels of this.waiting) {
@@ -88,7 +89,7 @@ export class Outbox {
     return oldest;
   }
 
-  /** The marks that would be lost when the log is cut. */
+  /** The high-water marks, which a checkpoint must preserve across truncation. */
   marks(): { forwarded: number[]; received: number[] } {
     return { forwarded: [...this.lastForwarded], received: [...this.lastReceived] };
   }
@@ -102,7 +103,7 @@ export class Outbox {
     });
   }
 
-  /** Makes room for that shard and all before it. */
+  /** Grows the tables to include `shard`. */
   private know(shard: number): void {
     while (this.waiting.length <= shard) {
       this.waiting.push([]);

@@ -19,12 +19,12 @@ interface Entry {
   readonly id: string;
   readonly awaited: Awaited;
   readonly share: Share;
-  /** The task with the same id that was added earlier, to another mailbox. */
+  /** The earlier task with the same id in another mailbox. */
   other: Entry | undefined;
   known: boolean;
 }
 
-/** What is remembered for one namespace. */
+/** The entries of one namespace. */
 interface Share {
   /** In order of arrival. A Map would have to skip all deleted entries to find the oldest one. */
   queue: Entry[];
@@ -33,19 +33,16 @@ interface Share {
   text: number;
 }
 
-/**
- * The default limit for the total length of all names, in UTF-16 units. A checkpoint of them must fit into a record.
- */
+/** The default limit for the total length of all names, in UTF-16 units. Their checkpoint must fit into a record. */
 const TEXT = 1_500_000;
-/** How many forgotten entries the queue may hold before it is compacted. */
+/** How many deleted entries the queue may hold before it is compacted. */
 const DEAD = 1024;
 
 /**
- * Remembers who asked for the tasks that were delivered through a service without acknowledgements, because their
- * results name only the task.
+ * The reply addresses of tasks that were delivered without a lease. Results of such tasks carry only the task id.
  *
- * The last `capacity` tasks are remembered, or fewer if their names are very long. The namespace that has the most
- * forgets first, so that no namespace can make others lose their results. A broadcast counts as one task in each of its
+ * The last `capacity` tasks are kept, or fewer if their names are very long. Eviction starts in the namespace with the
+ * highest usage, so that no namespace can make others lose their results. A broadcast counts as one task in each of its
  * mailboxes.
  */
 export class PendingReplies {
@@ -115,7 +112,7 @@ export class PendingReplies {
       for (const { id, awaited, known } of queue) if (known) yield [id, awaited];
   }
 
-  /** Forgets everything, before a checkpoint is loaded. */
+  /** Deletes all entries, before a checkpoint is loaded. */
   clear(): void {
     this.tasks.clear();
     this.shares.clear();
@@ -138,7 +135,7 @@ export class PendingReplies {
     this.text += text;
   }
 
-  /** Forgets the oldest task of the namespace that has the most. */
+  /** Evicts the oldest task of the namespace with the highest usage by this measure. */
   private forgetOldest(most: 'count' | 'text'): void {
     const share = [...this.shares.values()].reduce((one, other) => (other[most] > one[most] ? other : one));
     while (!share.queue[share.oldest]!.known) share.oldest++;

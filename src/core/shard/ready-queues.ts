@@ -4,10 +4,10 @@ import { Flag, grown, Kind, NONE, State } from './task-table.ts';
 /** The number of priority levels. */
 export const LEVELS = 5;
 
-/** Where a queued task waits. */
+/** The structure that holds a queued task. */
 const Place = { nowhere: 0, list: 1, heap: 2, aside: 3, unwanted: 4 } as const;
 
-/** Tasks of a mailbox that were set aside, in binary heaps. */
+/** The parked tasks of a mailbox, in binary heaps. */
 interface Aside {
   /** By {@link ReadyQueues.groupOf}. */
   readonly groups: Map<number, Group>;
@@ -16,26 +16,26 @@ interface Aside {
 
 interface Group {
   readonly heap: number[];
-  /** Whether its tasks come back: the first one has, and the next one does when that is removed. */
+  /** Whether the group is unparked: its first task is back in the queue, and the next follows when that is removed. */
   isAwake: boolean;
 }
 
 /**
- * The tasks of a shard that may be delivered now: for each mailbox, by priority, then in the order of acceptance.
+ * The deliverable tasks of a shard: for each mailbox, by priority, then in order of acceptance.
  *
  * Tasks usually arrive in order, so each priority level is a linked list that new tasks are appended to. The few that
- * come back (released, or delayed until now) go into a heap beside the lists; the next task is whichever of the two
- * comes first. If receivers accept only some types of tasks, or no more suspects, those that nobody accepts now are set
- * aside in groups, so that they don't block the ones behind them. A group costs nothing until it is woken.
+ * arrive out of order (released or delayed tasks) go into a heap beside the lists, and the next task is the earlier of
+ * the two heads. To avoid head-of-line blocking, tasks that no worker accepts at the moment (because of their type, or
+ * because they are poison suspects) are parked in groups. A parked group costs nothing until it is unparked.
  *
- * Everything here follows from the state and the time, and is rebuilt after a replay.
+ * The queues are derived from the state and the time, and are rebuilt after a replay.
  */
 export class ReadyQueues {
   private readonly state: ShardState;
   private heads = new Uint32Array(0);
   private tails = new Uint32Array(0);
   private counts = new Uint32Array(0);
-  /** Tasks that came back, by mailbox: a binary heap of slots, whose positions are in the column `prev`. */
+  /** Out-of-order tasks, by mailbox: a binary heap of slots, whose positions are in the column `prev`. */
   private readonly returned = new Map<number, number[]>();
   private readonly aside = new Map<number, Aside>();
   private place = new Uint8Array(0);
@@ -49,7 +49,7 @@ export class ReadyQueues {
     return mailbox < this.counts.length ? this.counts[mailbox]! : 0;
   }
 
-  /** Whether the task is waiting here. */
+  /** Whether the task is in the queues, parked or not. */
   has(slot: number): boolean {
     return slot < this.place.length && this.place[slot] !== Place.nowhere;
   }
@@ -81,7 +81,7 @@ export class ReadyQueues {
     return flags[slot]! & Flag.suspect ? ~type[slot]! : type[slot]!;
   }
 
-  /** Sets aside a task of a group that nobody accepts now, until {@link unpark}. */
+  /** Parks a task whose group no worker accepts at the moment, until {@link unpark}. */
   park(slot: number): void {
     const mailbox = this.state.tasks.mailbox[slot]!;
     this.unlink(slot, mailbox);
@@ -91,13 +91,13 @@ export class ReadyQueues {
     this.push(group.heap, slot, Place.aside);
   }
 
-  /** Whether one of its group that comes before it was set aside, and has not been woken since. */
+  /** Whether an earlier task of the same group is parked. */
   isParked(slot: number): boolean {
     const group = this.groupBeside(slot);
     return group?.isAwake === false && this.before(group.heap[0]!, slot);
   }
 
-  /** Lets the groups of these types, or all groups, have their places in the order of the mailbox again. */
+  /** Returns the groups of these types, or all groups, to their positions in the mailbox. */
   unpark(mailbox: number, types?: ReadonlySet<string>): void {
     const groups = this.aside.size === 0 ? undefined : this.aside.get(mailbox)?.groups;
     if (!groups) return;
@@ -108,7 +108,7 @@ export class ReadyQueues {
     }
   }
 
-  /** Sets aside a task that no receiver wants, although they may want others of its group, until {@link reconsider}. */
+  /** Parks a task that no receiver wants, although others of its group may be wanted, until {@link reconsider}. */
   setUnwanted(slot: number): void {
     const mailbox = this.state.tasks.mailbox[slot]!;
     this.remove(slot);
@@ -116,7 +116,7 @@ export class ReadyQueues {
     this.push(this.asideOf(mailbox).unwanted, slot, Place.unwanted);
   }
 
-  /** Puts back the tasks that no receiver wanted, because the receivers have changed. */
+  /** Requeues the unwanted tasks, because the receivers have changed. */
   reconsider(mailbox: number): void {
     const unwanted = this.aside.get(mailbox)?.unwanted ?? [];
     for (const slot of [...unwanted]) {
@@ -125,7 +125,7 @@ export class ReadyQueues {
     }
   }
 
-  /** The next task of the mailbox that is not set aside, or `NONE`. The task is not removed. */
+  /** The next task of the mailbox that is not parked, or `NONE`. The task is not removed. */
   peek(mailbox: number): number {
     if (this.count(mailbox) === 0) return NONE;
     let first = NONE;
@@ -137,7 +137,7 @@ export class ReadyQueues {
     return returned !== undefined && (first === NONE || this.before(returned, first)) ? returned : first;
   }
 
-  /** How many tasks of its mailbox come before a task that waits here, counting no further than `most`. */
+  /** How many tasks of its mailbox precede a queued task, counting up to `max`. */
   ahead(slot: number, most: number): number {
     const { tasks } = this.state;
     const mailbox = tasks.mailbox[slot]!;
@@ -153,7 +153,7 @@ export class ReadyQueues {
     return count;
   }
 
-  /** When the first of all tasks of the mailbox that may be delivered now was accepted; `Infinity` if there are none. */
+  /** The earliest acceptance time among the deliverable tasks of the mailbox, or `Infinity`. */
   oldest(mailbox: number): number {
     if (this.count(mailbox) === 0) return Infinity;
     const { accepted } = this.state.tasks;
@@ -162,7 +162,7 @@ export class ReadyQueues {
       const head = this.heads[level]!;
       if (head !== NONE) oldest = Math.min(oldest, accepted[head]!);
     }
-    // It is asked of all mailboxes at once, and few have heaps.
+    // Fast path: this is called for all mailboxes at once, and few have heaps.
     if (!this.returned.has(mailbox) && !this.aside.has(mailbox)) return oldest;
     for (const heap of this.heaps(mailbox))
       for (const slot of heap) oldest = Math.min(oldest, accepted[slot]!);
@@ -174,7 +174,7 @@ export class ReadyQueues {
     if (!this.has(slot)) return;
     const mailbox = this.state.tasks.mailbox[slot]!;
     this.counts[mailbox]!--;
-    // The others may only sleep because nobody took this one.
+    // The rest of the group may be parked only because no worker accepted this task.
     const wasFirst = this.place[slot] === Place.aside && this.state.tasks.prev[slot] === 0;
     this.unlink(slot, mailbox);
     const group = this.groupBeside(slot);
@@ -222,7 +222,7 @@ export class ReadyQueues {
     }
   }
 
-  /** The tasks of the mailbox that are in none of the lists. */
+  /** The heaps of the mailbox, which hold all tasks that are not in its lists. */
   private heaps(mailbox: number): readonly (readonly number[])[] {
     const aside = this.aside.get(mailbox);
     const groups = Array.from(aside?.groups.values() ?? [], ({ heap }) => heap);
@@ -241,7 +241,7 @@ export class ReadyQueues {
     return aside;
   }
 
-  /** The tasks like this one that were set aside. */
+  /** The parked group that the task belongs to, if there is one. */
   private groupBeside(slot: number): Group | undefined {
     if (this.aside.size === 0) return undefined;
     return this.aside.get(this.state.tasks.mailbox[slot]!)?.groups.get(this.groupOf(slot));

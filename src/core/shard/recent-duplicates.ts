@@ -1,6 +1,6 @@
 import { sequenceOf } from './task-table.ts';
 
-/** What became of a published task: it was new, its id was in use, or the owner can't tell. */
+/** Whether a published task was new or a duplicate; `unknown` if the owner no longer has the information. */
 export const DuplicateStatus = { unknown: 0, created: 1, duplicate: 2 } as const;
 export type DuplicateStatus = (typeof DuplicateStatus)[keyof typeof DuplicateStatus];
 
@@ -11,7 +11,7 @@ export interface StoredEntries {
   readonly indexes: readonly number[];
 }
 
-/** Number of duplicates that are remembered at least. */
+/** The minimum number of duplicates that are remembered. */
 const CAPACITY = 16_384;
 
 /** The duplicates in the records from `first` on: the record's tag by the task's order. */
@@ -20,7 +20,7 @@ interface Generation {
   readonly tags: Map<number, number>;
 }
 
-/** Remembers which entries of recent records were dropped as duplicates, so that their publishers can be told. */
+/** Remembers which entries of recent records were dropped as duplicates, to report them to their publishers. */
 export class RecentDuplicates {
   private readonly capacity: number;
   private older: Generation;

@@ -2,8 +2,8 @@ import { NumberMap } from '../../std/collections/number-map.ts';
 import { indexOf, NONE } from './task-table.ts';
 
 /**
- * The records of the log that still hold bytes of live tasks, numbered with small integers. The oldest one limits how
- * far the log may be cut.
+ * The log records that still hold bytes of live tasks, numbered with small integers. The oldest one limits how far the
+ * log may be truncated.
  */
 export class RetainedRecords {
   private readonly bytesOf: (Uint8Array | undefined)[] = [];
@@ -38,8 +38,8 @@ export class RetainedRecords {
   }
 
   /**
-   * Stores the slot of a task in that record. Returns false for an `owner` record, where the order of a task does not
-   * say where it is.
+   * Stores the slot of a task in the record. Returns false for an `owner` record, in which a task can't be located by
+   * its order.
    */
   place(id: number, order: number, slot: number): boolean {
     const slots = this.slots[id]!;

@@ -31,11 +31,11 @@ export const Outcome = {
   moved: 255,
 } as const;
 
-/** Why the broker gave up on a task. */
+/** The reasons for dead-lettering a task. */
 export const DEATHS = ['attempts', 'rejected', 'deadline', 'retention', 'unreadable'] as const;
 export type DeathReason = (typeof DEATHS)[number];
 
-/** What is stored about a dead letter in addition to its task. Kept results have it, too, for the time alone. */
+/** What is stored with a dead letter besides its task. Kept results use only `at`. */
 export interface DeadLetterInfo {
   readonly reason: DeathReason;
   readonly error: string;
@@ -79,11 +79,11 @@ export function outranks(b: Epoch, a: Epoch): boolean {
 }
 
 /**
- * Everything that a shard's log says: its tasks, leases, dead letters, known ids, and what remains to be forwarded. It
- * depends on the retained log alone, so a replay always gives the same state.
+ * The replicated state of a shard: its tasks, leases, dead letters, deduplication window and outbox. It depends only on
+ * the retained log, so a replay always gives the same state.
  *
- * The time, the connected sessions, and who gets what next are kept elsewhere, see `ReadyQueues` and `Subscriptions`.
- * Methods take slots, and don't check the decisions of their callers.
+ * The time, connected sessions and delivery order are kept elsewhere, see `ReadyQueues` and `Subscriptions`. Methods
+ * take slots, and don't validate the transitions that their callers request.
  */
 export class ShardState {
   readonly tasks = new TaskTable();
@@ -92,11 +92,11 @@ export class ShardState {
   readonly types = new StringInterner();
   readonly sessions = new StringInterner();
   readonly dedup: Dedup;
-  /** Duplicates that arrived and that no owner has dropped yet: tags by order. */
+  /** Duplicates for which no owner has written a `drop` yet: tags by order. */
   readonly undropped = new Map<number, number>();
   /**
-   * Whether the previously known ids are available. While a replay has not reached a checkpoint they aren't; then every
-   * task is added, and {@link dedup} stays empty until {@link know}.
+   * Whether the deduplication window is available. It is not until a replay reaches a checkpoint: until then every task
+   * is added, and {@link dedup} stays empty until {@link registerId}.
    */
   knowing = true;
   readonly awaiting = new PendingReplies();
@@ -112,8 +112,8 @@ export class ShardState {
   /** The sequence number of the last owner record, which the next conditional append must expect. */
   ownerSequence = 0;
   /**
-   * The log must not be cut above this sequence number. Then a replay finds all tasks that were alive when the last
-   * checkpoint was made, and so has all known ids from the checkpoint on.
+   * The log must not be truncated past this sequence number. That way a replay finds all tasks that were live at the
+   * last checkpoint, and so has the complete deduplication window from the checkpoint on.
    */
   checkpointCut = 0;
   /** The first and the last record of the last checkpoint. */
@@ -122,7 +122,7 @@ export class ShardState {
   epoch: Epoch = { revision: 0, counter: 0 };
   /** The size of all tasks: their entries with envelopes and payloads. */
   bytes = 0;
-  /** The part of {@link bytes} that belongs to results on their way to requesters. Kept ones stay. */
+  /** The part of {@link bytes} that belongs to undelivered results. Kept results are excluded. */
   resultBytes = 0;
 
   private leaseHead = new Uint32Array(0);
@@ -141,15 +141,15 @@ export class ShardState {
   }
 
   /**
-   * The slot of the task with that order and tag, or `NONE`. Thanks to the tag, a reused sequence number never leads to
-   * another task. `hint` is the slot that the task had when it was named.
+   * The slot of the task with that order and tag, or `NONE`. The tag ensures that a reused sequence number never
+   * matches another task. `hint` is the slot that the task had when the reference was created.
    */
   find(order: number, tag: number, hint = NONE): number {
     const slot = this.tasks.holds(hint, order) ? hint : this.at(order);
     return slot !== NONE && this.tasks.tag[slot] === tag ? slot : NONE;
   }
 
-  /** Whether the slot holds the kept result of a finished task, in the place of that task. */
+  /** Whether the slot holds the kept result of a finished task. */
   isKept(slot: number): boolean {
     return this.tasks.state[slot] === State.dead && this.tasks.kind[slot] === Kind.result;
   }
@@ -157,7 +157,7 @@ export class ShardState {
   /** Adds a task. If its id is already known, changes nothing and returns `NONE`. */
   enqueue(arrival: Arrival): number {
     if (!this.knowing) return this.insert(arrival);
-    // Its id is free again when it ends: it may come back with other times.
+    // A schedule stays out of the ring, so that its id is free when it ends and can be published with other times.
     if (arrival.kind === Kind.schedule) return this.knows(arrival) ? NONE : this.adopt(arrival);
     const entry = this.dedup.admit(arrival.a, arrival.b, arrival.c, arrival.d);
     if (entry < 0) return NONE;
@@ -167,7 +167,7 @@ export class ShardState {
     return slot;
   }
 
-  /** Like {@link enqueue}, for a task sent by another shard. A task that had moved away from here may come back. */
+  /** Like {@link enqueue}, for a task migrated from another shard. A task that was migrated away may return. */
   enqueueMigrated(arrival: Arrival): number {
     const { a, b, c, d } = arrival;
     const entry = this.knowing ? this.dedup.find(a, b, c, d) : -1;
@@ -178,14 +178,14 @@ export class ShardState {
     return slot;
   }
 
-  /** Adds a task from a copy that the owner wrote. Its id is live, whatever is known about it. */
+  /** Adds a task from a copy that the owner wrote, without checking for a duplicate. */
   adopt(arrival: Arrival): number {
     const slot = this.insert(arrival);
     if (this.knowing) this.know(slot, arrival.a, arrival.b, arrival.c, arrival.d);
     return slot;
   }
 
-  /** Adds the id of a live task, which may have been inserted while the state was not {@link knowing}. */
+  /** Registers the id of a live task, which may have been inserted before {@link dedupRestored}. */
   know(slot: number, a: number, b: number, c: number, d: number): void {
     this.tasks.entry[slot] = this.dedup.adopt(a, b, c, d, slot);
   }
@@ -227,8 +227,8 @@ export class ShardState {
   }
 
   /**
-   * Leases the task to a session, given by its id in `sessions`. `since` is when the session got it. `resumes`: it was
-   * lost with the task, and has come back. Then the last delivery continues, and its loss is no attempt.
+   * Leases the task to a session, given by its id in `sessions`, which received it at `since`. `resumes` means that the
+   * session was lost with the task and has reconnected: the last delivery continues, and the loss is not an attempt.
    */
   lease(slot: number, session: number, since: number, resumes = false): void {
     const { tasks } = this;
@@ -255,16 +255,16 @@ export class ShardState {
     this.leaseHead[session] = slot;
   }
 
-  /** The number of failed attempts without the loss of the last worker, which has a back-off if it has counted. */
+  /** The number of failed attempts, excluding the loss of the last worker. A counted loss has set a back-off. */
   attemptsBeforeLoss(slot: number): number {
     const { attempts, notBefore } = this.tasks;
     return Math.max(attempts[slot]! - (notBefore[slot]! > 0 ? 1 : 0), 0);
   }
 
   /**
-   * Puts the task back into its mailbox. `deliveries` is its number of deliveries so far, and it must not be delivered
-   * again before `notBefore`. `counts` says whether this was an attempt. The `marks` are flags that it gets; `Flag.lost`
-   * is only about the last worker.
+   * Requeues the task, to be delivered no earlier than `notBefore`. `deliveries` is its number of deliveries so far,
+   * and `counts` says whether the last one counts as an attempt. `addFlags` are added to its flags; `Flag.lost` is
+   * cleared first, because it describes only the last worker.
    */
   release(slot: number, deliveries: number, notBefore: number, counts: boolean, marks = 0): void {
     this.unlease(slot);
@@ -274,7 +274,7 @@ export class ShardState {
     if (counts && this.tasks.attempts[slot]! < 255) this.tasks.attempts[slot]!++;
   }
 
-  /** Lets a schedule wait for its next time. Its last run was due at `last`. */
+  /** Sets the times of a schedule: its last run was due at `last`, and its next one is due at `next`. */
   repeat(slot: number, last: number, next: number): void {
     this.tasks.accepted[slot] = last;
     this.tasks.notBefore[slot] = next;
@@ -306,7 +306,7 @@ export class ShardState {
     this.deaths.set(slot, death);
   }
 
-  /** Makes a task that was just added a dead letter, or a result that was just added a kept one. */
+  /** Marks a newly added task as a dead letter, or a newly added result as kept. */
   markDead(slot: number, death: DeadLetterInfo): void {
     const { tasks } = this;
     tasks.state[slot] = State.dead;
@@ -327,7 +327,7 @@ export class ShardState {
     this.deaths.delete(slot);
   }
 
-  /** Notes that the bytes of the task are now in another record. */
+  /** Records that the bytes of the task are now in another record. */
   relocate(slot: number, batch: number, offset: number): void {
     this.batches.retain(batch);
     this.batches.release(this.tasks.batch[slot]!);
@@ -347,7 +347,7 @@ export class ShardState {
     }
   }
 
-  /** Whether a new checkpoint would allow the log to be cut further. */
+  /** Whether a new checkpoint would allow the log to be truncated further. */
   get heldByCheckpoint(): boolean {
     const oldest = this.batches.oldest();
     const needed = oldest === NONE ? Infinity : this.batches.sequence(oldest);
@@ -356,13 +356,13 @@ export class ShardState {
     return this.checkpointCut < Math.min(needed, this.outbox.oldest(), said);
   }
 
-  /** The {@link checkpointCut} of a checkpoint made now. */
+  /** The {@link checkpointFloor} of a checkpoint made now. */
   get floor(): number {
     const oldest = this.batches.oldest();
     return Math.min(this.sequence + 1, oldest === NONE ? Infinity : this.batches.sequence(oldest));
   }
 
-  /** Where the log may be cut: the records below are no longer needed. */
+  /** The sequence number below which the log may be truncated. */
   truncationPoint(): number {
     const oldest = this.batches.oldest();
     return Math.min(

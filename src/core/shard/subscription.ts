@@ -2,7 +2,7 @@ import { NONE } from './task-table.ts';
 
 /** A session's subscription to a mailbox, as the owner of the mailbox sees it. */
 export interface Attachment {
-  /** A number that is unique within its shard. The column that says who holds a task refers to it. */
+  /** Unique within the shard. The lease table refers to the holder of a task by this id. */
   readonly id: number;
   readonly mailbox: number;
   readonly listener: boolean;
@@ -16,7 +16,10 @@ export interface Attachment {
   inFlight: number;
   /** Its index among the workers or the listeners of its mailbox. Maintained by {@link Subscriptions}. */
   index: number;
-  /** Its neighbours in the rotation of its mailbox, if it is in there. Maintained by {@link Subscriptions}. */
+  /**
+   * Its neighbours in the round-robin ring of its mailbox, while it is in the ring. Maintained by {@link
+   * Subscriptions}.
+   */
   next: this | undefined;
   previous: this | undefined;
 }
@@ -28,29 +31,29 @@ interface Receivers<A> {
   workers: A[];
   listeners: A[];
   /**
-   * The front of the rotation: a ring of the workers with free credit. Those that have run out are removed when they
-   * reach the front.
+   * The front of the rotation: a ring of the workers with free credit. Workers without credit are removed lazily, when
+   * they reach the front.
    */
   front: A | undefined;
-  /** How many of them accept only some types. */
+  /** How many receivers accept only some types. */
   filtered: number;
 }
 
-/** Stands for every empty list, and is never changed. */
+/** The shared empty list. Never modified. */
 const NOBODY: never[] = [];
 
 /** How many workers `capacity` compares: enough to find a good one, and still fast with 100,000 workers. */
 const COMPARED = 64;
 
 /**
- * Knows who is attached to each mailbox of a shard, and decides who gets the next task. To come, to go and to have one's
- * turn take the same time however many share a mailbox.
+ * The attachments of each mailbox of a shard, and the choice of the worker for the next task. Attaching, detaching and
+ * choosing take constant time, however many workers share a mailbox.
  */
 export class Subscriptions<A extends Attachment> {
   private readonly byMailbox: (Receivers<A> | undefined)[] = [];
   private readonly byId: (A | undefined)[] = [];
   private readonly free: number[] = [];
-  /** Among how many workers it chooses. */
+  /** How many workers {@link choose} compares. */
   private readonly compared: number;
 
   constructor(balance: Balance) {
@@ -89,7 +92,7 @@ export class Subscriptions<A extends Attachment> {
       this.byMailbox[attachment.mailbox] = undefined;
   }
 
-  /** Notes that the attachment may have free credit again. */
+  /** Call when the attachment may have free credit again. */
   credited(attachment: A): void {
     if (attachment.listener || attachment.inFlight >= attachment.window) return;
     if (attachment.next === undefined && this.byId[attachment.id] === attachment)
@@ -104,7 +107,7 @@ export class Subscriptions<A extends Attachment> {
     return this.byMailbox[mailbox]?.workers ?? NOBODY;
   }
 
-  /** Whether {@link workers} has any, without a look at the list, which is rarely in the processor's cache. */
+  /** Whether the mailbox has workers. Avoids reading the list, which usually misses the CPU cache. */
   hasWorkers(mailbox: number): boolean {
     return this.workers(mailbox) !== NOBODY;
   }
@@ -118,14 +121,14 @@ export class Subscriptions<A extends Attachment> {
     return (this.byMailbox[mailbox]?.filtered ?? 0) > 0;
   }
 
-  /** Whether anybody is attached to the mailbox. */
+  /** Whether the mailbox has any attachment. */
   attachedTo(mailbox: number): boolean {
     return this.byMailbox[mailbox] !== undefined;
   }
 
   /**
-   * Whether somebody in the mailbox can take tasks of that type: a listener for that type, or any worker, because
-   * workers may ask for other types later.
+   * Whether the mailbox has a receiver for that type: a listener for the type, or any worker, because workers may
+   * change their types later.
    */
   serves(mailbox: number, type: string): boolean {
     return this.hasWorkers(mailbox) || this.listeners(mailbox).some((one) => takes(one, type));
@@ -136,7 +139,7 @@ export class Subscriptions<A extends Attachment> {
     for (const attachment of this.byId) if (attachment) visit(attachment);
   }
 
-  /** The mailboxes that somebody is attached to. */
+  /** The mailboxes that have attachments. */
   *mailboxes(): Generator<number> {
     for (const [mailbox, receivers] of this.byMailbox.entries()) if (receivers) yield mailbox;
   }
@@ -150,9 +153,9 @@ export class Subscriptions<A extends Attachment> {
   }
 
   /**
-   * Chooses the worker for the next task of that type, among those that have free credit, accept the type, are
-   * `suited` and `ready`: each in its turn, or the one with the largest free share of its window. Workers that turn out to be full,
-   * or not ready, are not looked at again before they are {@link credited}.
+   * Chooses the worker for the next task of that type, among those that have free credit, accept the type, and are
+   * `eligible` and `ready`: round-robin, or the one with the largest free share of its window. Workers that are full or
+   * not ready are skipped until they are {@link credited} again.
    */
   choose(
     mailbox: number,
@@ -205,8 +208,8 @@ function leaveRotation<A extends Attachment>(receivers: Receivers<A>, worker: A)
 }
 
 /**
- * Adds to a list. An array literal takes just the memory it needs, but an empty array that is pushed to gets room for
- * 17, and most mailboxes have a single receiver.
+ * Appends to a list. An array literal allocates exactly, whereas pushing to an empty array reserves 17 elements, and
+ * most mailboxes have a single receiver.
  */
 function joined<A extends Attachment>(list: A[], one: A): A[] {
   one.index = list.length;
@@ -215,7 +218,7 @@ function joined<A extends Attachment>(list: A[], one: A): A[] {
   return list;
 }
 
-/** Removes from a list. The last one takes the place. */
+/** Removes from a list by moving the last element into the gap. */
 function without<A extends Attachment>(list: A[], { index }: A): A[] {
   const last = list.pop()!;
   if (index < list.length) {

@@ -11,8 +11,8 @@ export const MOST_DELIVERIES = 0xffff;
 export const State = { free: 0, queued: 1, leased: 2, dead: 3 } as const;
 
 /**
- * What travels through mailboxes. `moved` wraps an entry of another kind, see `wire/moved-entry.ts`. A `schedule` is a
- * task that repeats: it stays, and makes tasks.
+ * The kinds of entries in mailboxes. `moved` wraps an entry of another kind, see `wire/records/moved-entry.ts`. A
+ * `schedule` is a repeating task: it stays in its mailbox and creates runs.
  */
 export const Kind = { task: 0, result: 1, broadcast: 2, moved: 3, schedule: 4 } as const;
 
@@ -28,18 +28,15 @@ export const Flag = {
   runLimit: 8,
   /** A copy of a broadcast: if it fails, it is counted but not retried. */
   once: 16,
-  /**
-   * Any session that reads the requester's results may get the result, because the one that published the task does not
-   * read them.
-   */
+  /** The publishing session does not read results, so the result goes to any session of the requester that does. */
   shared: 32,
-  /** The last worker that had the task was lost with it, and may come back. */
+  /** The task's last worker was lost while holding it, and may reconnect. */
   lost: 64,
-  /** The task may be what kills its workers, see `broker/owner/trials.ts`. */
+  /** The task may be crashing its workers, see `broker/owner/poison-detector.ts`. */
   suspect: 128,
 } as const;
 
-/** Names a task in the log: the sequence number of its first record, and its index in that record. */
+/** The identity of a task in the log: the sequence number of its first record, and its index in that record. */
 export function orderOf(sequence: number, index: number): number {
   return sequence * RECORD_TASKS + index;
 }
@@ -68,17 +65,17 @@ export class TaskTable {
   flags = new Uint8Array(0);
   /** Failed or expired deliveries, which count against `max_attempts`. */
   attempts = new Uint8Array(0);
-  /** All deliveries, including tasks that were handed back, up to {@link MOST_DELIVERIES}. Part of a lease's name. */
+  /** All deliveries, including released ones, up to {@link MAX_DELIVERIES}. Part of a lease id. */
   deliveries = new Uint16Array(0);
   mailbox = new Uint32Array(0);
   type = new Uint32Array(0);
-  /** The record that holds the bytes, see `Batches`. */
+  /** The record that holds the bytes, see `RetainedRecords`. */
   batch = new Uint32Array(0);
   offset = new Uint32Array(0);
   length = new Uint32Array(0);
   /** The entry in `Dedup`. */
   entry = new Uint32Array(0);
-  /** The random number of its first record. Together with `order`, it names the task for ever. */
+  /** The random tag of its first record. Together with `order`, it identifies the task permanently. */
   tag = new Uint32Array(0);
   /** The session that holds the lease. */
   session = new Uint32Array(0);
@@ -98,7 +95,7 @@ export class TaskTable {
 
   /** The number of slots in use. */
   count = 0;
-  /** Where the search for a free slot goes on. */
+  /** Where the search for a free slot continues. */
   private cursor = 0;
   private fresh = 0;
 
@@ -108,11 +105,11 @@ export class TaskTable {
   }
 
   /**
-   * Takes a free slot for a queued task with that order. Its other columns hold garbage until they are set.
+   * Allocates a slot for a queued task with that order. Its other columns hold garbage until they are set.
    *
-   * Slots are taken in turn (next fit), so that tasks which wait together lie together. A list of free slots would
-   * shuffle a backlog in time, and then each column of each task is a miss in the processor's cache. A round covers a
-   * quarter more slots than are in use, so the search is short on average.
+   * Allocation is next fit, so that tasks that are queued together are adjacent in memory. A free list would scatter a
+   * backlog over time, and each column of each task would then miss the CPU cache. The cursor wraps after a quarter
+   * more slots than are in use, so the search is short on average.
    */
   take(order: number): number {
     const round = this.count + (this.count >>> 2) + 1;
@@ -138,12 +135,12 @@ export class TaskTable {
     return slot < this.fresh && this.order[slot] === order && this.state[slot] !== State.free;
   }
 
-  /** The slots in use, in no useful order. */
+  /** The slots in use, in no particular order. */
   *slots(): Generator<number> {
     for (let slot = 0; slot < this.fresh; slot++) if (this.state[slot] !== State.free) yield slot;
   }
 
-  /** The slot that was taken last; -1 if there is none. */
+  /** The slot that was allocated last, or -1. */
   get newest(): number {
     return this.cursor - 1;
   }
@@ -153,7 +150,7 @@ export class TaskTable {
     return this.fresh;
   }
 
-  /** The first free slot from that one on; {@link capacity} if there is none. */
+  /** The first free slot at or after `slot`, or {@link capacity}. */
   private freeFrom(slot: number): number {
     const { state } = this;
     if (slot < state.length && state[slot] === State.free) return slot;
