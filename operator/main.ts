@@ -4,6 +4,7 @@ import { systemClock, systemRandom } from '../src/std/system.ts';
 import { loadOperatorConfig } from './config.ts';
 import { serveHttp } from './obs/server.ts';
 import { KubeClient } from './kube/client.ts';
+import { loadKubeConfig } from './kube/connection.ts';
 import { OperatorMetrics } from './obs/metrics.ts';
 import { Operator } from './operator.ts';
 import { HttpBrokerClient } from './controller/broker-client.ts';
@@ -17,11 +18,11 @@ async function main(): Promise<void> {
     serializers: { error: stdSerializers.err },
   });
   const metrics = new OperatorMetrics(() => operator, systemClock);
-  const kube = await KubeClient.create({
-    source: { env: process.env },
+  const kube = new KubeClient({
+    config: loadKubeConfig(),
     clock: systemClock,
     logger,
-    observed: (...call) => metrics.called(...call),
+    onResponse: (...call) => metrics.called(...call),
   });
   const operator: Operator = new Operator({
     kube,

@@ -1,9 +1,7 @@
-import type { Clock } from '../../src/std/clock.ts';
-import type { Logger } from '../../src/std/logger.ts';
 import type { KubeObject, ObjectName } from '../api/object.ts';
 import { keyOf } from '../api/object.ts';
-import type { Credentials, CredentialsSource } from './credentials.ts';
-import { findCredentials } from './credentials.ts';
+import type { ApiConnectionOptions, ApiRequest } from './connection.ts';
+import { ApiConnection } from './connection.ts';
 import { isNotFound, KubeError } from './errors.ts';
 import type {
   ApplyOptions,
@@ -20,30 +18,20 @@ import type {
   WatchOptions,
 } from './kube.ts';
 import { FIELD_MANAGER, pathOf } from './kube.ts';
-import type { Exchange, Observed } from './transport.ts';
-import { Transport } from './transport.ts';
 import { WatchStream } from './watch-stream.ts';
 
 const DEFAULT_TIMEOUT_MS = 30_000;
-/** How many different warnings to remember, so that each is logged only once. */
-const MAX_WARNINGS = 256;
 
 /** Options of a {@link KubeClient}. */
-export interface KubeClientOptions {
-  readonly source: CredentialsSource;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  /** Time limit of a call, in milliseconds. Default: 30 s. For a watch, it is the time until its answer begins. */
+export interface KubeClientOptions extends ApiConnectionOptions {
+  /** Default timeout of a call: 30 s. For a watch, it covers the time until the response headers arrive. */
   readonly timeoutMs?: number;
-  /** Default: `agenthub-operator`. */
-  readonly userAgent?: string;
-  readonly observed?: Observed;
 }
 
 /** A call that concerns one kind of object. */
 interface Call {
   readonly verb: string;
-  readonly method: string;
+  readonly method: ApiRequest['method'];
   readonly type: KubeType;
   readonly at: { readonly namespace?: string | undefined; readonly name?: string };
   readonly subresource?: string | undefined;
@@ -52,38 +40,20 @@ interface Call {
   readonly contentType?: string;
 }
 
-/** {@link Kube} over HTTP. */
+/** Implements {@link Kube} with the REST API of Kubernetes. */
 export class KubeClient implements Kube {
-  readonly #transport: Transport;
-  readonly #logger: Logger;
+  readonly #connection: ApiConnection;
   readonly #timeoutMs: number;
-  readonly #warnings = new Set<string>();
 
-  /**
-   * Finds out how to log in, without calling the API server.
-   *
-   * @throws KubeError `invalid` if the kubeconfig can't be used.
-   */
-  static async create(options: KubeClientOptions): Promise<KubeClient> {
-    return new KubeClient(await findCredentials(options.source, options.clock), options);
+  /** @throws KubeError `invalid` if the configuration selects no cluster. */
+  constructor(options: KubeClientOptions) {
+    this.#connection = new ApiConnection(options);
+    this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
   }
 
-  private constructor(credentials: Credentials, options: KubeClientOptions) {
-    const { clock, logger, timeoutMs = DEFAULT_TIMEOUT_MS, userAgent = FIELD_MANAGER } = options;
-    this.#transport = new Transport(
-      credentials,
-      clock,
-      userAgent,
-      (warning) => this.#warn(warning),
-      options.observed,
-    );
-    this.#logger = logger;
-    this.#timeoutMs = timeoutMs;
-  }
-
-  /** Closes connections that are not in use. */
+  /** Cancels all pending calls. Open watches must be closed separately. */
   close(): void {
-    this.#transport.close();
+    this.#connection.close();
   }
 
   async list<T extends KubeObject>(type: KubeType<T>, options: ListOptions = {}): Promise<ListPage<T>> {
@@ -99,9 +69,9 @@ export class KubeClient implements Kube {
       { items?: T[]; metadata?: { resourceVersion?: string; continue?: string } } | undefined
     >({ verb: 'list', method: 'GET', type, at: { namespace }, query }, options);
     const version = page?.metadata?.resourceVersion;
-    // If a proxy's answer passed for an empty list, all objects would count as deleted.
+    // If a proxy's response were mistaken for an empty list, all objects would count as deleted.
     if (page === undefined || version === undefined)
-      throw new KubeError('unavailable', `the answer to list ${resourceOf(type)} is no list`);
+      throw new KubeError('unavailable', `the response to list ${resourceOf(type)} is not a list`);
     const next = page.metadata?.continue;
     return {
       // The items of a list lack these two members.
@@ -121,25 +91,12 @@ export class KubeClient implements Kube {
       resourceVersion,
       timeoutSeconds: `${timeoutSeconds}`,
     };
-    const opening = new AbortController();
-    const exchange = this.#exchange(
-      { verb: 'watch', method: 'GET', type, at: { namespace }, query },
-      { signal: opening.signal },
+    const request = this.#request({ verb: 'watch', method: 'GET', type, at: { namespace }, query }, {});
+    return new WatchStream(
+      (signal) => this.#connection.stream({ ...request, signal }),
+      handler,
+      request.target,
     );
-    const stream = new WatchStream(handler, exchange.asked);
-    this.#transport.open(exchange).then(
-      ({ response, settle }) => {
-        settle();
-        stream.read(response);
-      },
-      (error: unknown) => stream.end(error),
-    );
-    return {
-      close() {
-        stream.close();
-        opening.abort();
-      },
-    };
   }
 
   get<T extends KubeObject>(type: KubeType<T>, at: ObjectName, options: CallOptions = {}): Promise<T> {
@@ -157,7 +114,7 @@ export class KubeClient implements Kube {
 
   apply<T extends KubeObject>(type: KubeType<T>, object: T, options: ApplyOptions = {}): Promise<T> {
     const { force = true, manager = FIELD_MANAGER, subresource } = options;
-    const call = {
+    const call: Call = {
       verb: 'apply',
       method: 'PATCH',
       type,
@@ -176,7 +133,7 @@ export class KubeClient implements Kube {
     patch: object,
     options: PatchOptions = {},
   ): Promise<T> {
-    const call = {
+    const call: Call = {
       verb: 'patch',
       method: 'PATCH',
       type,
@@ -213,31 +170,22 @@ export class KubeClient implements Kube {
   }
 
   async raw<R>(request: RawRequest): Promise<R> {
-    const { method, path, query = {}, body, contentType, timeoutMs = this.#timeoutMs, signal } = request;
-    const answer = await this.#transport.exchange({
-      asked: { verb: method.toLowerCase(), resource: path, key: '' },
-      method,
-      path,
-      query,
-      body: body === undefined ? undefined : JSON.stringify(body),
-      contentType,
-      timeoutMs,
-      signal,
-    });
-    return answer as R;
+    const { method, path, timeoutMs = this.#timeoutMs } = request;
+    const target = { verb: method.toLowerCase(), resource: path, key: '' };
+    return (await this.#connection.json({ ...request, target, timeoutMs })) as R;
   }
 
   async #send<R>(call: Call, options: CallOptions): Promise<R> {
-    return (await this.#transport.exchange(this.#exchange(call, options))) as R;
+    return (await this.#connection.json(this.#request(call, options))) as R;
   }
 
-  #exchange(call: Call, { timeoutMs = this.#timeoutMs, signal }: CallOptions): Exchange {
-    const { verb, method, type, subresource, query = {}, body, contentType } = call;
+  #request(call: Call, { timeoutMs = this.#timeoutMs, signal }: CallOptions): ApiRequest {
+    const { verb, method, type, subresource, query, body, contentType } = call;
     const { name } = call.at;
     const namespace = type.namespaced ? call.at.namespace : undefined;
     const at = { ...(namespace === undefined ? {} : { namespace }), ...(name === undefined ? {} : { name }) };
     return {
-      asked: {
+      target: {
         verb,
         resource: resourceOf(type, subresource),
         key: keyOf({ ...at, name: name ?? '' }),
@@ -245,17 +193,11 @@ export class KubeClient implements Kube {
       method,
       path: pathOf(type, at, subresource),
       query,
-      body: body === undefined ? undefined : JSON.stringify(body),
+      body,
       contentType,
       timeoutMs,
       signal,
     };
-  }
-
-  #warn(warning: string): void {
-    if (this.#warnings.has(warning) || this.#warnings.size === MAX_WARNINGS) return;
-    this.#warnings.add(warning);
-    this.#logger.warn({ warning }, 'the API server warns');
   }
 }
 

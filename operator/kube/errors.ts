@@ -75,6 +75,23 @@ export function isConflict(error: unknown): boolean {
   return error instanceof KubeError && error.code === 'conflict';
 }
 
+/** Names a request in error messages: `get pods default/a`. */
+export function describeRequest({ verb, resource, key }: Asked): string {
+  return `${verb} ${resource} ${key}`.trimEnd();
+}
+
+/** Wraps a connection failure, after which it is unknown whether the request took effect. Keeps a KubeError as it is. */
+export function networkError(error: unknown, target: Asked): KubeError {
+  if (error instanceof KubeError) return error;
+  // The message of `fetch` is only "fetch failed", and that of an AggregateError is empty.
+  const { message, code } = ((error as Error).cause ?? error) as NodeJS.ErrnoException;
+  return new KubeError(
+    'unavailable',
+    `the connection to the API server failed (${describeRequest(target)}): ${message || String(code)}`,
+    { cause: error },
+  );
+}
+
 /** How the message begins with which server-side apply refuses unknown fields, although with HTTP 500. */
 const MISTYPED = 'failed to create typed patch object';
 

@@ -1,84 +1,66 @@
-import type { IncomingMessage } from 'node:http';
 import type { KubeObject } from '../api/object.ts';
 import type { Asked, Status } from './errors.ts';
-import { KubeError, refusal } from './errors.ts';
-import type { WatchHandler } from './kube.ts';
-import { networkError, parse } from './transport.ts';
-
-const NEWLINE = 0x0a;
+import { KubeError, networkError, refusal } from './errors.ts';
+import type { Watch, WatchHandler } from './kube.ts';
 
 interface WatchEvent<T> {
   readonly type: string;
   readonly object: T;
 }
 
-/** Turns the lines of a watch into calls of its handler. */
-export class WatchStream<T extends KubeObject> {
+/** Opens a watch, and passes its newline-delimited JSON events to the handler. */
+export class WatchStream<T extends KubeObject> implements Watch {
   readonly #handler: WatchHandler<T>;
-  readonly #asked: Asked;
-  /** The beginning of a line that is not complete yet. */
-  #rest: Buffer[] = [];
-  #response: IncomingMessage | undefined;
-  #closed = false;
+  readonly #target: Asked;
+  readonly #abort = new AbortController();
+  /** The start of a line whose end has not arrived yet. */
+  #partialLine = '';
 
-  constructor(handler: WatchHandler<T>, asked: Asked) {
+  constructor(
+    open: (signal: AbortSignal) => Promise<ReadableStream<Uint8Array>>,
+    handler: WatchHandler<T>,
+    target: Asked,
+  ) {
     this.#handler = handler;
-    this.#asked = asked;
+    this.#target = target;
+    open(this.#abort.signal)
+      .then((body) => this.#read(body))
+      .then(
+        () => this.#end(),
+        (error: unknown) => this.#end(networkError(error, target)),
+      );
   }
 
-  /** Starts to read the answer. */
-  read(response: IncomingMessage): void {
-    if (this.#closed) {
-      response.destroy();
-      return;
-    }
-    this.#response = response;
-    response.on('data', (chunk: Buffer) => this.#take(chunk));
-    response.on('end', () => this.end());
-    response.on('error', (error) => this.end(error));
-    response.on('close', () => this.end(new Error('the watch was cut')));
-    this.#handler.opened();
-  }
-
-  /** Tells the handler that the watch has ended, unless it was closed. */
-  end(error?: unknown): void {
-    if (this.#closed) return;
-    this.close();
-    this.#handler.ended(error === undefined ? undefined : networkError(error, this.#asked));
-  }
-
-  /** Ends the watch without telling the handler. */
   close(): void {
-    this.#closed = true;
-    this.#rest = [];
-    this.#response?.destroy();
+    this.#abort.abort();
   }
 
-  #take(chunk: Buffer): void {
-    if (this.#closed) return;
-    let from = 0;
-    for (let at = chunk.indexOf(NEWLINE); at !== -1; at = chunk.indexOf(NEWLINE, from)) {
-      const line = Buffer.concat([...this.#rest, chunk.subarray(from, at)]).toString('utf8');
-      this.#rest = [];
-      from = at + 1;
-      if (line.trim() !== '') this.#say(line);
-      if (this.#closed) return;
+  async #read(body: ReadableStream<Uint8Array>): Promise<void> {
+    const { signal } = this.#abort;
+    const decoder = new TextDecoder();
+    if (!signal.aborted) this.#handler.opened();
+    const sink = new WritableStream<Uint8Array>({
+      write: (chunk) => this.#receive(decoder.decode(chunk, { stream: true })),
+    });
+    await body.pipeTo(sink, { signal });
+  }
+
+  #receive(text: string): void {
+    const lines = text.split('\n');
+    lines[0] = this.#partialLine + lines[0]!;
+    this.#partialLine = lines.pop()!;
+    for (const line of lines) {
+      if (this.#abort.signal.aborted || line.trim() === '') continue;
+      try {
+        this.#dispatch(JSON.parse(line) as WatchEvent<T>);
+      } catch (cause) {
+        const message = `can't process a watch event of ${this.#target.resource}: ${(cause as Error).message}`;
+        this.#end(new KubeError('internal', message, { cause }));
+      }
     }
-    if (from < chunk.length) this.#rest.push(chunk.subarray(from));
   }
 
-  #say(line: string): void {
-    try {
-      this.#tell(parse(line, this.#asked) as WatchEvent<T>);
-    } catch (error) {
-      // Whatever it was, the watch starts again, and other watches are not affected.
-      const { resource } = this.#asked;
-      const message = `an event of ${resource} could not be taken in: ${(error as Error).message}`;
-      this.end(new KubeError('internal', message, { cause: error }));
-    }
-  }
-
-  #tell({ type, object }: WatchEvent<T>): void {
+  #dispatch({ type, object }: WatchEvent<T>): void {
     switch (type) {
       case 'ADDED':
         return this.#handler.added(object);
@@ -90,9 +72,15 @@ export class WatchStream<T extends KubeObject> {
         return this.#handler.bookmark(object.metadata.resourceVersion ?? '');
       case 'ERROR': {
         const status = object as unknown as Status;
-        return this.end(refusal(this.#asked, status.code ?? 500, status));
+        return this.#end(refusal(this.#target, status.code ?? 500, status));
       }
-      default: // A kind that is newer than this code. Everything that matters is also reported as one of the above.
+      default: // An event type of a newer Kubernetes. The types above report every change.
     }
+  }
+
+  #end(error?: KubeError): void {
+    if (this.#abort.signal.aborted) return;
+    this.close();
+    this.#handler.ended(error);
   }
 }

@@ -8,11 +8,10 @@ import { readBrokerCluster } from '../../operator/api/brokercluster.ts';
 import type { KubeObject } from '../../operator/api/object.ts';
 import { loadOperatorConfig } from '../../operator/config.ts';
 import { NAMESPACE_LEASE } from '../../operator/controller/namespace-operators.ts';
-import { KubeClient } from '../../operator/kube/client.ts';
+import type { KubeClient } from '../../operator/kube/client.ts';
 import { pathOf } from '../../operator/kube/kube.ts';
-import { silent } from '../../src/std/logger.ts';
-import { systemClock } from '../../src/std/system.ts';
 import { KubeApiServer, TOKENS } from '../support/kube-apiserver.ts';
+import { kubeClient } from '../support/kube-client.ts';
 
 const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');
@@ -29,11 +28,7 @@ let kube: KubeClient;
 
 beforeAll(async () => {
   server = await KubeApiServer.start();
-  kube = await KubeClient.create({
-    source: { file: server.kubeconfig(), env: {} },
-    clock: systemClock,
-    logger: silent,
-  });
+  kube = kubeClient(server.kubeconfig());
   const text = readFileSync(join(CHART, 'crds/brokerclusters.agenthub.io.yaml'), 'utf8');
   await send(parseAllDocuments(text)[0]!.toJS() as KubeObject, false);
   while (

@@ -4,13 +4,12 @@ import { readBrokerCluster } from '../../operator/api/brokercluster.ts';
 import { brokerClusterCrd } from '../../operator/api/crd.ts';
 import type { KubeObject } from '../../operator/api/object.ts';
 import { BROKER_CLUSTER } from '../../operator/controller/kinds.ts';
-import { KubeClient } from '../../operator/kube/client.ts';
+import type { KubeClient } from '../../operator/kube/client.ts';
 import { KubeError } from '../../operator/kube/errors.ts';
 import { plan } from '../../operator/plan/plan.ts';
-import { silent } from '../../src/std/logger.ts';
-import { systemClock } from '../../src/std/system.ts';
 import { until } from '../support/inbox.ts';
 import { KubeApiServer } from '../support/kube-apiserver.ts';
+import { kubeClient } from '../support/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../support/kube-objects.ts';
 import { SeededRandom } from '../support/random.ts';
 import { madeSecrets, NATS_KEYS, START } from './plan/support.ts';
@@ -63,8 +62,7 @@ let kube: KubeClient;
 
 beforeAll(async () => {
   server = await KubeApiServer.start();
-  const source = { file: server.kubeconfig(), env: {} };
-  kube = await KubeClient.create({ source, clock: systemClock, logger: silent });
+  kube = kubeClient(server.kubeconfig());
   await kube.create(CUSTOM_RESOURCE_DEFINITION, brokerClusterCrd() as KubeObject);
   await until(() => kube.serves(BROKER_CLUSTER));
 }, 180_000);

@@ -10,7 +10,7 @@ import { loadOperatorConfig } from '../../operator/config.ts';
 import { BROKER_CLUSTER, CERTIFICATE, CHILDREN, CLAIM, SECRET } from '../../operator/controller/kinds.ts';
 import type { SecretObject } from '../../operator/controller/kinds.ts';
 import { natsPublicKey } from '../../src/std/nkeys.ts';
-import { KubeClient } from '../../operator/kube/client.ts';
+import type { KubeClient } from '../../operator/kube/client.ts';
 import { pathOf } from '../../operator/kube/kube.ts';
 import { Operator } from '../../operator/operator.ts';
 import type { Clock } from '../../src/std/clock.ts';
@@ -19,6 +19,7 @@ import { systemClock, systemRandom } from '../../src/std/system.ts';
 import { CERTIFICATE as CERTIFICATE_PEM, KEY as KEY_PEM } from '../support/certificate.ts';
 import { BROKEN, FakeWorkloads } from '../support/fake-workloads.ts';
 import { KubeApiServer, TOKENS } from '../support/kube-apiserver.ts';
+import { kubeClient } from '../support/kube-client.ts';
 import { KubeFaults } from '../support/kube-faults.ts';
 import { CONFIG_MAP, CUSTOM_RESOURCE_DEFINITION, POD, STATEFUL_SET } from '../support/kube-objects.ts';
 import { SeededRandom } from '../support/random.ts';
@@ -53,7 +54,7 @@ const NAMESPACE = { apiVersion: 'v1', kind: 'Namespace', plural: 'namespaces', n
 beforeAll(async () => {
   server = await KubeApiServer.start();
   proxy = await KubeFaults.start(server.url);
-  direct = await client(server.kubeconfig());
+  direct = client(server.kubeconfig());
   await direct.create(CUSTOM_RESOURCE_DEFINITION, brokerClusterCrd() as KubeObject);
   await eventually(() => direct.serves(BROKER_CLUSTER));
   await direct.create(NAMESPACE, { apiVersion: 'v1', kind: 'Namespace', metadata: { name: OPERATORS } });
@@ -104,13 +105,8 @@ afterEach(async () => {
   await stepping;
 });
 
-function client(file: string): Promise<KubeClient> {
-  return KubeClient.create({
-    source: { file, env: {} },
-    clock: systemClock,
-    logger: silent,
-    timeoutMs: 10_000,
-  });
+function client(file: string): KubeClient {
+  return kubeClient(file, 10_000);
 }
 
 /** Waits until something is so; asks now and then, so that the API server has time for others. */
@@ -128,7 +124,7 @@ async function eventually(holds: () => boolean | Promise<boolean>, timeoutMs = 3
 let operatorClient: KubeClient;
 
 async function startOperator(clock: Clock = systemClock, env: Record<string, string> = {}): Promise<void> {
-  operatorClient = await client(server.kubeconfig(TOKENS.operator, proxy.url));
+  operatorClient = client(server.kubeconfig(TOKENS.operator, proxy.url));
   operator = newOperator(operatorClient, clock, env);
   void operator.start();
 }

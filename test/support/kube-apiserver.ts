@@ -114,13 +114,13 @@ export class KubeApiServer {
     return path;
   }
 
-  /** A folder like the one in which a pod finds its service account. */
+  /** Writes a service account below a folder that stands for a pod's root directory, and returns that folder. */
   serviceAccount(token: string): string {
-    const dir = join(this.#dir, 'serviceaccount');
+    const dir = join(this.#dir, 'var/run/secrets/kubernetes.io/serviceaccount');
     mkdirSync(dir, { recursive: true });
     writeFileSync(join(dir, 'token'), token);
     writeFileSync(join(dir, 'ca.crt'), CERTIFICATE);
-    return dir;
+    return this.#dir;
   }
 
   /** Reads the objects at a path as `kubectl get` does. */

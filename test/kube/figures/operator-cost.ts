@@ -7,13 +7,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { brokerClusterCrd } from '../../../operator/api/crd.ts';
 import type { KubeObject } from '../../../operator/api/object.ts';
 import { BROKER_CLUSTER } from '../../../operator/controller/kinds.ts';
-import { KubeClient } from '../../../operator/kube/client.ts';
+import type { KubeClient } from '../../../operator/kube/client.ts';
 import { PORTS } from '../../../operator/plan/context.ts';
-import { silent } from '../../../src/std/logger.ts';
-import { systemClock } from '../../../src/std/system.ts';
 import { writeCapacity } from '../../../src/wire/documents/capacity.ts';
 import { FakeWorkloads } from '../../support/fake-workloads.ts';
 import { KubeApiServer } from '../../support/kube-apiserver.ts';
+import { kubeClient } from '../../support/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/kube-objects.ts';
 import { freePort } from '../../support/nats-server.ts';
 
@@ -47,11 +46,7 @@ export async function operatorCost(): Promise<string[]> {
 
 async function measured(count: number): Promise<Cost> {
   const server = await KubeApiServer.start();
-  const kube = await KubeClient.create({
-    source: { file: server.kubeconfig(), env: {} },
-    clock: systemClock,
-    logger: silent,
-  });
+  const kube = kubeClient(server.kubeconfig());
   const networks = new Map<string, FakeWorkloads>();
   const brokers = createServer((request, response) => {
     const ip = request.socket.localAddress ?? '';

@@ -5,11 +5,11 @@ import { parse } from 'yaml';
 import { brokerClusterCrd } from '../../../operator/api/crd.ts';
 import type { KubeObject } from '../../../operator/api/object.ts';
 import { CrdInstaller, keepDefinition } from '../../../operator/controller/crd-installer.ts';
-import { KubeClient } from '../../../operator/kube/client.ts';
+import type { KubeClient } from '../../../operator/kube/client.ts';
 import { silent } from '../../../src/std/logger.ts';
-import { systemClock } from '../../../src/std/system.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { KubeApiServer } from '../../support/kube-apiserver.ts';
+import { kubeClient } from '../../support/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/kube-objects.ts';
 import { ScriptedKube } from '../../support/scripted-kube.ts';
 
@@ -18,8 +18,7 @@ let kube: KubeClient;
 
 beforeAll(async () => {
   server = await KubeApiServer.start();
-  const source = { file: server.kubeconfig(), env: {} };
-  kube = await KubeClient.create({ source, clock: systemClock, logger: silent });
+  kube = kubeClient(server.kubeconfig());
 }, 90_000);
 
 afterAll(async () => {

@@ -2,15 +2,14 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { readBrokerCluster } from '../../../operator/api/brokercluster.ts';
 import { brokerClusterCrd } from '../../../operator/api/crd.ts';
 import type { KubeObject } from '../../../operator/api/object.ts';
-import { KubeClient } from '../../../operator/kube/client.ts';
+import type { KubeClient } from '../../../operator/kube/client.ts';
 import type { KubeError } from '../../../operator/kube/errors.ts';
 import type { KubeType } from '../../../operator/kube/kube.ts';
 import { pathOf } from '../../../operator/kube/kube.ts';
 import { plan } from '../../../operator/plan/plan.ts';
-import { silent } from '../../../src/std/logger.ts';
-import { systemClock } from '../../../src/std/system.ts';
 import { until } from '../../support/inbox.ts';
 import { KubeApiServer } from '../../support/kube-apiserver.ts';
+import { kubeClient } from '../../support/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/kube-objects.ts';
 import { madeSecrets, NATS_KEYS, START } from '../plan/support.ts';
 
@@ -37,11 +36,7 @@ let count = 0;
 
 beforeAll(async () => {
   server = await KubeApiServer.start();
-  kube = await KubeClient.create({
-    source: { file: server.kubeconfig(), env: {} },
-    clock: systemClock,
-    logger: silent,
-  });
+  kube = kubeClient(server.kubeconfig());
   await kube.create(CUSTOM_RESOURCE_DEFINITION, brokerClusterCrd() as KubeObject);
   await until(() => kube.serves(BROKER_CLUSTER));
 }, 90_000);

@@ -1,4 +1,5 @@
-import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { KubeConfig } from '@kubernetes/client-node';
 import type { KubeObject, OwnerReference } from '../../../operator/api/object.ts';
 import type { Cache } from '../../../operator/kube/apply.ts';
 import { Applier } from '../../../operator/kube/apply.ts';
@@ -11,9 +12,9 @@ import { pathOf } from '../../../operator/kube/kube.ts';
 import { LEASE } from '../../../operator/kube/lease.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../../src/std/system.ts';
-import { VirtualClock } from '../../support/clock.ts';
 import { until } from '../../support/inbox.ts';
 import { KubeApiServer, TOKENS } from '../../support/kube-apiserver.ts';
+import { kubeClient } from '../../support/kube-client.ts';
 import { KubeFaults } from '../../support/kube-faults.ts';
 import type { ConfigMap } from '../../support/kube-objects.ts';
 import {
@@ -36,7 +37,7 @@ let kube: KubeClient;
 beforeAll(async () => {
   server = await KubeApiServer.start();
   proxy = await KubeFaults.start(server.url);
-  kube = await client(server.kubeconfig(TOKENS.admin, proxy.url));
+  kube = kubeClient(server.kubeconfig(TOKENS.admin, proxy.url));
 }, 90_000);
 
 afterAll(async () => {
@@ -44,10 +45,6 @@ afterAll(async () => {
   await proxy?.close();
   await server?.remove();
 });
-
-function client(file: string, timeoutMs = 30_000): Promise<KubeClient> {
-  return KubeClient.create({ source: { file, env: {} }, clock: systemClock, logger: silent, timeoutMs });
-}
 
 const at = (name: string): { namespace: string; name: string } => ({ namespace: 'default', name });
 
@@ -133,7 +130,7 @@ describe('the client', () => {
   });
 
   test('names the permission that is missing, and who is unknown', async () => {
-    const nobody = await client(server.kubeconfig(TOKENS.nobody));
+    const nobody = kubeClient(server.kubeconfig(TOKENS.nobody));
     const refused = await failure(
       nobody.raw({ method: 'POST', path: pathOf(POD, at('p'), 'eviction'), body: {} }),
     );
@@ -143,39 +140,59 @@ describe('the client', () => {
     ]);
     const listing = await failure(nobody.list(STATEFUL_SET));
     expect(listing.message).toMatch(/not allowed to list statefulsets\.apps/);
-    const stranger = await failure((await client(server.kubeconfig('wrong-token'))).list(CONFIG_MAP));
+    const stranger = await failure(kubeClient(server.kubeconfig('wrong-token')).list(CONFIG_MAP));
     expect(stranger.code).toBe('unauthenticated');
   });
 
-  test('logs in as the pod that it is in, also after its token has been replaced', async () => {
-    const serviceAccountDir = server.serviceAccount(TOKENS.nobody);
+  test("authenticates with the pod's service account, and picks up a rotated token within a minute", async () => {
     const { hostname, port } = new URL(server.url);
-    const clock = new VirtualClock();
-    const pod = await KubeClient.create({
-      source: {
-        env: { KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port },
-        serviceAccountDir,
-      },
-      clock,
-      logger: silent,
+    const env = jest.replaceProperty(process, 'env', {
+      KUBERNETES_SERVICE_HOST: hostname,
+      KUBERNETES_SERVICE_PORT: port,
     });
+    const config = new KubeConfig();
+    config.loadFromCluster(server.serviceAccount(TOKENS.nobody));
+    env.restore();
+    const pod = new KubeClient({ config, clock: systemClock, logger: silent });
     expect((await failure(pod.list(CONFIG_MAP))).message).toContain('User "nobody"');
     server.serviceAccount(TOKENS.admin);
-    clock.advance(60_000);
-    expect((await pod.list(CONFIG_MAP, { limit: 1 })).items.length).toBe(1);
-    pod.close();
+    // The library reads the token before the call's first `await`.
+    jest.useFakeTimers({ now: Date.now() + 61_000, doNotFake: ['setTimeout'] });
+    const listing = pod.list(CONFIG_MAP, { limit: 1 });
+    jest.useRealTimers();
+    expect((await listing).items.length).toBe(1);
   });
 
-  test('says what is wrong with a kubeconfig', async () => {
-    const source = { file: '/nowhere/config', env: {} };
-    const options = { clock: systemClock, logger: silent };
-    expect((await failure(KubeClient.create({ ...options, source }))).message).toMatch(
-      /can't read the kubeconfig/,
-    );
-    const context = { file: server.kubeconfig(), context: 'other', env: {} };
-    expect((await failure(KubeClient.create({ ...options, source: context }))).message).toMatch(
-      /no context other/,
-    );
+  test('rejects a kubeconfig that is missing or selects no cluster', () => {
+    expect(() => kubeClient('/nowhere/config')).toThrow(/can't read the kubeconfig/);
+    const options = { config: new KubeConfig(), clock: systemClock, logger: silent };
+    expect(() => new KubeClient(options)).toThrow(/no current context/);
+  });
+
+  test('sends and returns plain JSON, with times as strings and field names unchanged', async () => {
+    const renewTime = '2030-01-02T03:04:05.678901Z';
+    const lease = {
+      apiVersion: LEASE.apiVersion,
+      kind: LEASE.kind,
+      metadata: at('plain'),
+      spec: { renewTime },
+    };
+    expect((await kube.apply(LEASE, lease)).spec).toEqual({ renewTime });
+    const type = {
+      apiVersion: 'networking.k8s.io/v1',
+      kind: 'NetworkPolicy',
+      plural: 'networkpolicies',
+      namespaced: true,
+    };
+    // The library's models rename `from` to `_from`.
+    const ingress = [{ from: [{ podSelector: {} }] }];
+    const policy = {
+      apiVersion: type.apiVersion,
+      kind: type.kind,
+      metadata: at('plain'),
+      spec: { podSelector: {}, ingress },
+    };
+    expect((await kube.apply(type, policy)).spec).toMatchObject({ ingress });
   });
 
   test('deletes only the object that is meant', async () => {
@@ -235,7 +252,7 @@ describe('the client', () => {
   });
 
   test('gives up what takes too long, or is not wanted any more', async () => {
-    const slow = await client(server.kubeconfig(TOKENS.admin, proxy.url), 200);
+    const slow = kubeClient(server.kubeconfig(TOKENS.admin, proxy.url), 200);
     const isList = ({ path }: { path: string }): boolean => path.endsWith('/configmaps');
     proxy.next(isList, { kind: 'delay', ms: 2000 });
     expect((await failure(slow.list(CONFIG_MAP, { namespace: 'default' }))).code).toBe('deadline');
@@ -263,7 +280,7 @@ describe('the client', () => {
     const nonsense = await failure(kube.list(CONFIG_MAP, { namespace: 'default' }));
     expect([nonsense.code, nonsense.message]).toEqual([
       'unavailable',
-      'the answer to list configmaps is no list',
+      'the response to list configmaps is not a list',
     ]);
   });
 

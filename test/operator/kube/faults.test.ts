@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { keyOf, nameOf } from '../../../operator/api/object.ts';
 import { Applier } from '../../../operator/kube/apply.ts';
-import { KubeClient } from '../../../operator/kube/client.ts';
+import type { KubeClient } from '../../../operator/kube/client.ts';
 import { Elector } from '../../../operator/kube/leader-election.ts';
 import { isNotFound } from '../../../operator/kube/errors.ts';
 import { Informer } from '../../../operator/kube/informer.ts';
@@ -11,6 +11,7 @@ import { silent } from '../../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../../src/std/system.ts';
 import { until } from '../../support/inbox.ts';
 import { KubeApiServer, TOKENS } from '../../support/kube-apiserver.ts';
+import { kubeClient } from '../../support/kube-client.ts';
 import { KubeFaults, seededPlan } from '../../support/kube-faults.ts';
 import type { ConfigMap } from '../../support/kube-objects.ts';
 import { CONFIG_MAP, configMap } from '../../support/kube-objects.ts';
@@ -30,8 +31,8 @@ let direct: KubeClient;
 beforeAll(async () => {
   server = await KubeApiServer.start();
   proxy = await KubeFaults.start(server.url);
-  kube = await client(server.kubeconfig(TOKENS.admin, proxy.url));
-  direct = await client(server.kubeconfig());
+  kube = client(server.kubeconfig(TOKENS.admin, proxy.url));
+  direct = client(server.kubeconfig());
 }, 90_000);
 
 afterAll(async () => {
@@ -41,13 +42,8 @@ afterAll(async () => {
   await server?.remove();
 });
 
-function client(file: string): Promise<KubeClient> {
-  return KubeClient.create({
-    source: { file, env: {} },
-    clock: systemClock,
-    logger: silent,
-    timeoutMs: 3000,
-  });
+function client(file: string): KubeClient {
+  return kubeClient(file, 3000);
 }
 
 /** An informer of a test's own ConfigMaps that checks what it is told. */

@@ -1,9 +1,8 @@
-import { Readable } from 'node:stream';
-import type { IncomingMessage } from 'node:http';
 import { describe, expect, test } from '@jest/globals';
 import type { KubeObject } from '../../../operator/api/object.ts';
 import { isExpired } from '../../../operator/kube/errors.ts';
 import { WatchStream } from '../../../operator/kube/watch-stream.ts';
+import { until } from '../../support/inbox.ts';
 import { configMap } from '../../support/scripted-kube.ts';
 
 interface Heard {
@@ -12,7 +11,7 @@ interface Heard {
   readonly ended: Promise<Error | undefined>;
 }
 
-function listen(mistake?: Error): Heard {
+function listen(body: ReadableStream<Uint8Array>, mistake?: Error): Heard {
   const said: string[] = [];
   let end: (error?: Error) => void = () => {};
   const ended = new Promise<Error | undefined>((resolve) => (end = resolve));
@@ -23,6 +22,7 @@ function listen(mistake?: Error): Heard {
       said.push(`${what} ${metadata.name}`);
     };
   const stream = new WatchStream<KubeObject>(
+    () => Promise.resolve(body),
     {
       opened: () => said.push('opened'),
       added: say('added'),
@@ -36,8 +36,8 @@ function listen(mistake?: Error): Heard {
   return { stream, said, ended };
 }
 
-function response(...chunks: (string | Buffer)[]): IncomingMessage {
-  return Readable.from(chunks.map((chunk) => Buffer.from(chunk))) as unknown as IncomingMessage;
+function response(...chunks: (string | Buffer)[]): ReadableStream<Uint8Array> {
+  return ReadableStream.from(chunks.map((chunk) => Buffer.from(chunk)));
 }
 
 const line = (type: string, object: object): string => `${JSON.stringify({ type, object })}\n`;
@@ -52,19 +52,17 @@ describe('a watch', () => {
         line('DELETED', configMap('ä', '10')),
     );
     for (const size of [1, 7, 64, text.length]) {
-      const { stream, said, ended } = listen();
       const chunks = [];
       for (let from = 0; from < text.length; from += size) chunks.push(text.subarray(from, from + size));
-      stream.read(response(...chunks));
+      const { said, ended } = listen(response(...chunks));
       expect(await ended).toBeUndefined();
       expect(said).toEqual(['opened', 'added ä', 'modified b', 'bookmark 9', 'deleted ä']);
     }
   });
 
   test('says that its version is no longer kept', async () => {
-    const { stream, said, ended } = listen();
     const status = { kind: 'Status', code: 410, reason: 'Expired', message: 'too old' };
-    stream.read(response(line('ERROR', status), line('ADDED', configMap('a', '1'))));
+    const { said, ended } = listen(response(line('ERROR', status), line('ADDED', configMap('a', '1'))));
     expect(isExpired(await ended)).toBe(true);
     expect(said).toEqual(['opened']);
   });
@@ -75,18 +73,25 @@ describe('a watch', () => {
       ['{"type":"ADDED"}\n', undefined],
       [line('ADDED', configMap('a', '1')), new Error('mistake')],
     ] as const) {
-      const { stream, ended } = listen(mistake);
-      stream.read(response(text, line('ADDED', configMap('b', '2'))));
-      expect((await ended)?.message).toMatch(/an event of configmaps could not be taken in/);
+      const { ended } = listen(response(text, line('ADDED', configMap('b', '2'))), mistake);
+      expect((await ended)?.message).toMatch(/can't process a watch event of configmaps/);
     }
   });
 
-  test('says nothing once it is closed', async () => {
-    const { stream, said } = listen();
-    const body = response(line('ADDED', configMap('a', '1')), line('ADDED', configMap('b', '2')));
-    stream.read(body);
+  test.each([
+    ['before', []],
+    ['after', ['opened', 'added a']],
+  ])('cancels the response and calls no handler when closed %s it has opened', async (_, expected) => {
+    let cancelled = false;
+    const body = new ReadableStream<Uint8Array>({
+      start: (controller) => controller.enqueue(Buffer.from(line('ADDED', configMap('a', '1')))),
+      cancel: () => void (cancelled = true),
+    });
+    const { stream, said, ended } = listen(body);
+    void ended.then(() => said.push('ended'));
+    if (expected.length > 0) await until(() => said.length === expected.length);
     stream.close();
-    await new Promise((resolve) => body.once('close', resolve));
-    expect(said).toEqual(['opened']);
+    await until(() => cancelled);
+    expect(said).toEqual(expected);
   });
 });
