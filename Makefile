@@ -217,7 +217,7 @@ endef
 
 # `npm ci` needs the binaries of all platforms in the registry, and not every mirror has them. Without
 # `--no-save` an older npm would rewrite the lock file.
-node_modules/.installed: package.json package-lock.json
+node_modules/.installed: package.json operator/package.json package-lock.json
 	@echo 'Installing: one to two minutes the first time.'
 	@$(NPM_INSTALL)
 	@want="v$$(node -p 'require("./package.json").devDependencies.node')"; \

@@ -37,9 +37,17 @@ function removeGlobalLink() {
   mkdirSync(folder);
 }
 
-/** A global installation leaves out the development dependencies. */
+/** A global installation leaves out the development dependencies. The build needs none of the operator's. */
 function installCompiler() {
-  npm('install', '--include=dev', '--ignore-scripts', '--no-save', '--no-audit', '--no-fund');
+  npm(
+    'install',
+    '--include=dev',
+    '--workspaces=false',
+    '--ignore-scripts',
+    '--no-save',
+    '--no-audit',
+    '--no-fund',
+  );
 }
 
 /** Runs npm on this folder, even during a global installation. Standard output is reserved for `npm pack --json`. */

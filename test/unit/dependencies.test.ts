@@ -1,36 +1,40 @@
 import { globSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
+import { productionModules } from '../support/kube/images.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
+const KUBERNETES_CLIENT = '@kubernetes/client-node';
 
 interface Manifest {
   readonly dependencies: Readonly<Record<string, string>>;
-  readonly devDependencies: Readonly<Record<string, string>>;
+  readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
 interface Lock {
   readonly packages: Readonly<
-    Record<string, { readonly integrity?: string; readonly link?: boolean; readonly resolved?: string }>
+    Record<string, { readonly integrity?: string; readonly link?: boolean; readonly dev?: boolean }>
   >;
 }
 
-const json = <T>(path: string): T => JSON.parse(readFileSync(join(ROOT, path), 'utf8')) as T;
-const { dependencies, devDependencies } = json<Manifest>('package.json');
+const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
+const broker = JSON.parse(read('package.json')) as Manifest;
+const operator = JSON.parse(read('operator/package.json')) as Manifest;
+const { packages: locked } = JSON.parse(read('package-lock.json')) as Lock;
+const shipped = { ...broker.dependencies, ...operator.dependencies };
 
 describe('dependencies', () => {
-  test('are each justified, and what is justified is there', () => {
-    const page = readFileSync(join(ROOT, 'docs/dependencies.md'), 'utf8');
-    const rows = [...page.matchAll(/^\| `([^`]+)`/gm)].map(([, name]) => name);
-    expect(rows.toSorted()).toEqual(Object.keys(dependencies).toSorted());
+  test('are exactly those that docs/dependencies.md justifies', () => {
+    const rows = [...read('docs/dependencies.md').matchAll(/^\| `([^`]+)`/gm)].map(([, name]) => name);
+    expect(rows.toSorted()).toEqual(Object.keys(shipped).toSorted());
   });
 
-  test('are each loaded by something that is shipped', () => {
-    const sources = globSync(['src/**/*.ts', 'operator/**/*.ts'], {
-      cwd: ROOT,
-      exclude: ['src/wire/gen/**'],
-    });
-    const text = sources.map((path) => readFileSync(join(ROOT, path), 'utf8')).join('\n');
+  test.each([
+    ['src', broker],
+    ['operator', operator],
+  ])('declared for %s/ are all imported there', (folder, { dependencies }) => {
+    const sources = globSync(`${folder}/**/*.ts`, { cwd: ROOT, exclude: ['src/wire/gen/**'] });
+    const text = sources.map(read).join('\n');
     const unused = Object.keys(dependencies).filter(
       (name) => !new RegExp(`['"]${name}(/[^'"]*)?['"]`).test(text),
     );
@@ -38,12 +42,29 @@ describe('dependencies', () => {
   });
 
   test('are pinned to one version, and locked by hash', () => {
-    for (const version of Object.values({ ...dependencies, ...devDependencies }))
+    for (const version of Object.values({ ...shipped, ...broker.devDependencies }))
       expect(version).toMatch(/^\d+\.\d+\.\d+(-[\w.]+)?$/);
-    const { packages } = json<Lock>('package-lock.json');
-    const loose = Object.entries(packages).filter(
-      ([path, { integrity, link }]) => path !== '' && link !== true && integrity === undefined,
+    const unlocked = Object.entries(locked).filter(
+      ([path, { integrity, link }]) =>
+        path.includes('node_modules/') && link !== true && integrity === undefined,
     );
-    expect(loose.map(([path]) => path)).toEqual([]);
+    expect(unlocked.map(([path]) => path)).toEqual([]);
   });
+
+  test("of the operator are all in the root's node_modules, the only one that the image contains", () => {
+    expect(Object.keys(locked).filter((path) => path.startsWith('operator/'))).toEqual([]);
+  });
+});
+
+describe('the Kubernetes client library', () => {
+  const folder = `node_modules/${KUBERNETES_CLIENT}`;
+
+  test('is not a dependency of the npm package', () => {
+    expect(read('package.json')).not.toContain(KUBERNETES_CLIENT);
+  });
+
+  test('survives --omit=dev, which selects the packages of the image, the SBOM and the audit', () => {
+    expect(locked[folder]).not.toHaveProperty('dev');
+    expect(productionModules().map((path) => relative(ROOT, path))).toContain(folder);
+  }, 60_000);
 });

@@ -109,7 +109,7 @@ function writeAgentHub(stage: string): Promise<boolean> {
 function placeApplication(layer: string): void {
   const dist = join(layer, 'app/dist');
   build('tsconfig.build.json', dist);
-  if (existsSync(join(ROOT, 'operator'))) build('tsconfig.operator.json', dist);
+  build('tsconfig.operator.json', dist);
   chmodSync(join(dist, 'cli/main.js'), 0o755);
   for (const folder of productionModules()) place(layer, { [join('/app', relative(ROOT, folder))]: folder });
   // Two thirds of the files are never read, and every node would have to handle them.
@@ -142,15 +142,19 @@ function build(project: string, outDir: string): void {
   });
 }
 
-/** The folders of all packages that are needed at run time, each with everything below it. */
-function productionModules(): string[] {
+/**
+ * The top-level folders of all runtime dependencies of the broker and the operator, without npm's link to the operator's
+ * workspace.
+ */
+export function productionModules(): string[] {
   const listed = execFileSync('npm', ['ls', '--omit=dev', '--all', '--parseable'], {
     cwd: ROOT,
     encoding: 'utf8',
   });
   return listed
     .split('\n')
-    .filter((path) => path.startsWith(MODULES) && path.lastIndexOf('/node_modules/') === ROOT.length);
+    .filter((path) => path.startsWith(MODULES) && path.lastIndexOf('/node_modules/') === ROOT.length)
+    .filter((path) => path !== join(MODULES, 'agenthub-operator'));
 }
 
 function natsVersion(): string {
