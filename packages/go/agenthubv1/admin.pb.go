@@ -36,10 +36,10 @@ type MailboxView struct {
 	Bytes     uint64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Workers   uint32 `protobuf:"varint,7,opt,name=workers,proto3" json:"workers,omitempty"`
 	Listeners uint32 `protobuf:"varint,8,opt,name=listeners,proto3" json:"listeners,omitempty"`
-	// How many more tasks its workers would take now.
+	// How many more tasks its workers can accept.
 	Credit uint32 `protobuf:"varint,9,opt,name=credit,proto3" json:"credit,omitempty"`
-	// How long the task that is next in line has waited since it was accepted, in milliseconds. For dead letters, the
-	// time since the first one died.
+	// Milliseconds since the task at the head of the queue was accepted. For dead letters, since the first one was
+	// dead-lettered.
 	OldestMs      uint64 `protobuf:"varint,10,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -285,14 +285,14 @@ type AgentView struct {
 	Mailbox   string                 `protobuf:"bytes,4,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	Listener  bool                   `protobuf:"varint,5,opt,name=listener,proto3" json:"listener,omitempty"`
 	Window    uint32                 `protobuf:"varint,6,opt,name=window,proto3" json:"window,omitempty"`
-	// Tasks that count in its window. For a while after their shard has got a new owner, it may hold more.
+	// Tasks that count against its window. For a while after their shard has changed owners, the agent may hold more.
 	InFlight     uint32   `protobuf:"varint,7,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
 	Types        []string `protobuf:"bytes,8,rep,name=types,proto3" json:"types,omitempty"`
 	Peer         string   `protobuf:"bytes,9,opt,name=peer,proto3" json:"peer,omitempty"`
 	Connected    bool     `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
 	AttachedAtMs int64    `protobuf:"varint,11,opt,name=attached_at_ms,json=attachedAtMs,proto3" json:"attached_at_ms,omitempty"`
-	// The number that the client chose for the attachment. A split capability has one view per part; further parts have
-	// numbers from 2^31 on.
+	// The number that the client chose for the attachment. A partitioned capability has one view per partition; those
+	// after the first have numbers from 2^31.
 	Attachment    uint32 `protobuf:"varint,12,opt,name=attachment,proto3" json:"attachment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -743,8 +743,8 @@ type ImportedTask struct {
 	AcceptedAtMs int64 `protobuf:"varint,7,opt,name=accepted_at_ms,json=acceptedAtMs,proto3" json:"accepted_at_ms,omitempty"`
 	NotBeforeMs  int64 `protobuf:"varint,8,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
 	DeadlineMs   int64 `protobuf:"varint,9,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
-	// For dead letters: the reason, the last error, and the time of death. A result that is kept in the place of its task
-	// has a reason and a time, too.
+	// For dead letters: the reason, the last error, and the time of dead-lettering. A kept result also has a reason and a
+	// time.
 	DeadReason string `protobuf:"bytes,10,opt,name=dead_reason,json=deadReason,proto3" json:"dead_reason,omitempty"`
 	DeadError  string `protobuf:"bytes,11,opt,name=dead_error,json=deadError,proto3" json:"dead_error,omitempty"`
 	DeadAtMs   int64  `protobuf:"varint,12,opt,name=dead_at_ms,json=deadAtMs,proto3" json:"dead_at_ms,omitempty"`
@@ -1014,13 +1014,13 @@ type ShardView struct {
 	Tasks          uint64  `protobuf:"varint,8,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	Mailboxes      uint64  `protobuf:"varint,9,opt,name=mailboxes,proto3" json:"mailboxes,omitempty"`
 	TasksPerSecond float64 `protobuf:"fixed64,10,opt,name=tasks_per_second,json=tasksPerSecond,proto3" json:"tasks_per_second,omitempty"`
-	// Results and notices that are on their way to other shards.
+	// Results and notices in the outbox, waiting to be relayed to other shards.
 	Outbox uint64 `protobuf:"varint,11,opt,name=outbox,proto3" json:"outbox,omitempty"`
 	// The broker that should own it. It differs from `owner` while the shard moves.
 	Assigned string `protobuf:"bytes,12,opt,name=assigned,proto3" json:"assigned,omitempty"`
 	// The pool that it belongs to.
 	Pool string `protobuf:"bytes,13,opt,name=pool,proto3" json:"pool,omitempty"`
-	// The broker that the shard was pinned to by hand. Empty if it is not pinned.
+	// The broker that the shard is pinned to, if any.
 	Pinned string `protobuf:"bytes,14,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// Its log does not respond, for example because NATS has no quorum. Until it does, the shard's tasks wait and new
 	// ones are refused.
@@ -1247,7 +1247,7 @@ func (x *ListShardsResponse) GetShards() []*ShardView {
 type MoveShardRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
-	// The id of a broker, or the beginning of an id if only one broker matches.
+	// The id of a broker, or an unambiguous prefix of one.
 	Broker        string `protobuf:"bytes,2,opt,name=broker,proto3" json:"broker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1436,7 +1436,7 @@ type Pool struct {
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	FirstShard uint32                 `protobuf:"varint,2,opt,name=first_shard,json=firstShard,proto3" json:"first_shard,omitempty"`
 	Shards     uint32                 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
-	// Live brokers that may own these shards. 0 means that nobody serves the pool: what is published to it waits.
+	// Live brokers that may own these shards. If 0, publishes to the pool wait.
 	Brokers       uint32 `protobuf:"varint,4,opt,name=brokers,proto3" json:"brokers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1571,8 +1571,8 @@ type PlacementRule struct {
 	//	*PlacementRule_Region
 	//	*PlacementRule_TaskTypes
 	Match isPlacementRule_Match `protobuf_oneof:"match"`
-	// The number of mailboxes that each matching capability is split into, without order between them. Only with
-	// `task_types`; 0 means 1.
+	// The number of partitions of each matching capability. There is no order between partitions. Only with `task_types`;
+	// 0 means 1.
 	Spread        uint32 `protobuf:"varint,6,opt,name=spread,proto3" json:"spread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1699,11 +1699,11 @@ func (*PlacementRule_TaskTypes) isPlacementRule_Match() {}
 type Placement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pools []*Pool                `protobuf:"bytes,1,rep,name=pools,proto3" json:"pools,omitempty"`
-	// Raised by every change. 0 means that no rules have ever been set.
+	// Incremented by every change. 0 means that no rules have ever been set.
 	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// The pool for everything that no rule matches.
 	DefaultPool string `protobuf:"bytes,3,opt,name=default_pool,json=defaultPool,proto3" json:"default_pool,omitempty"`
-	// In order: the first rule that matches counts.
+	// The first matching rule applies.
 	Rules         []*PlacementRule `protobuf:"bytes,4,rep,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1849,7 +1849,7 @@ func (x *GetPlacementResponse) GetPlacement() *Placement {
 
 type SetPlacementRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The version of the rules to replace. If there are newer ones by now, the call fails with ABORTED.
+	// The version of the rules to replace. If it is outdated, the call fails with ABORTED.
 	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	// Empty means `default`.
 	DefaultPool   string           `protobuf:"bytes,2,opt,name=default_pool,json=defaultPool,proto3" json:"default_pool,omitempty"`
@@ -1958,7 +1958,7 @@ type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Cancel the drain, so that the broker accepts tasks again.
 	Cancel bool `protobuf:"varint,1,opt,name=cancel,proto3" json:"cancel,omitempty"`
-	// Only report how far the drain is.
+	// Only report the progress of the drain.
 	Status        bool `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2096,7 +2096,7 @@ func (x *DrainResponse) GetTasksLeft() uint64 {
 
 type StatsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Return the figures of all brokers together, instead of those of the broker that is asked.
+	// Return the statistics of the whole cluster, instead of those of the broker that receives the call.
 	Cluster       bool `protobuf:"varint,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2175,7 +2175,7 @@ type StatsResponse struct {
 	Durability           Durability   `protobuf:"varint,27,opt,name=durability,proto3,enum=agenthub.v1.Durability" json:"durability,omitempty"`
 	Draining             bool         `protobuf:"varint,28,opt,name=draining,proto3" json:"draining,omitempty"`
 	Shards               []*ShardView `protobuf:"bytes,29,rep,name=shards,proto3" json:"shards,omitempty"`
-	// The number of brokers that these figures cover.
+	// The number of brokers that these statistics cover.
 	Brokers       uint32 `protobuf:"varint,30,opt,name=brokers,proto3" json:"brokers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

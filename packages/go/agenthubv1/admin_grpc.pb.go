@@ -51,19 +51,19 @@ type AdminClient interface {
 	// Imports tasks, dead letters and results of another broker, with their state, for `agenthub import`. A task whose id
 	// is already known here is not imported again.
 	ImportTasks(ctx context.Context, in *ImportTasksRequest, opts ...grpc.CallOption) (*ImportTasksResponse, error)
-	// Lists all shards of the cluster with their owners, positions in the log, and load.
+	// Lists all shards of the cluster with their owners, log positions and load.
 	ListShards(ctx context.Context, in *ListShardsRequest, opts ...grpc.CallOption) (*ListShardsResponse, error)
 	// Moves a shard to another broker and pins it there. The broker takes over as soon as it has read the shard's log.
 	MoveShard(ctx context.Context, in *MoveShardRequest, opts ...grpc.CallOption) (*MoveShardResponse, error)
-	// Removes the pin from a shard that was moved by hand, so that any broker may own it again.
+	// Removes the pin from a manually moved shard, so that any broker may own it again.
 	UnpinShard(ctx context.Context, in *UnpinShardRequest, opts ...grpc.CallOption) (*UnpinShardResponse, error)
-	// Returns the pools, and the rules that say which mailboxes live in which pool.
+	// Returns the pools, and the rules that assign mailboxes to pools.
 	GetPlacement(ctx context.Context, in *GetPlacementRequest, opts ...grpc.CallOption) (*GetPlacementResponse, error)
-	// Replaces the placement rules of the given version. Tasks that live elsewhere under the new rules are moved.
+	// Replaces the placement rules of the given version. Tasks whose pool changes are migrated.
 	SetPlacement(ctx context.Context, in *SetPlacementRequest, opts ...grpc.CallOption) (*SetPlacementResponse, error)
 	// Drains the broker: it stops accepting tasks, asks its sessions to leave, and hands over its shards.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
-	// Returns the figures of one broker, or of all brokers together, for `agenthub top`.
+	// Returns the statistics of one broker or of the whole cluster, for `agenthub top`.
 	Stats(ctx context.Context, in *StatsRequest, opts ...grpc.CallOption) (*StatsResponse, error)
 }
 
@@ -210,19 +210,19 @@ type AdminServer interface {
 	// Imports tasks, dead letters and results of another broker, with their state, for `agenthub import`. A task whose id
 	// is already known here is not imported again.
 	ImportTasks(context.Context, *ImportTasksRequest) (*ImportTasksResponse, error)
-	// Lists all shards of the cluster with their owners, positions in the log, and load.
+	// Lists all shards of the cluster with their owners, log positions and load.
 	ListShards(context.Context, *ListShardsRequest) (*ListShardsResponse, error)
 	// Moves a shard to another broker and pins it there. The broker takes over as soon as it has read the shard's log.
 	MoveShard(context.Context, *MoveShardRequest) (*MoveShardResponse, error)
-	// Removes the pin from a shard that was moved by hand, so that any broker may own it again.
+	// Removes the pin from a manually moved shard, so that any broker may own it again.
 	UnpinShard(context.Context, *UnpinShardRequest) (*UnpinShardResponse, error)
-	// Returns the pools, and the rules that say which mailboxes live in which pool.
+	// Returns the pools, and the rules that assign mailboxes to pools.
 	GetPlacement(context.Context, *GetPlacementRequest) (*GetPlacementResponse, error)
-	// Replaces the placement rules of the given version. Tasks that live elsewhere under the new rules are moved.
+	// Replaces the placement rules of the given version. Tasks whose pool changes are migrated.
 	SetPlacement(context.Context, *SetPlacementRequest) (*SetPlacementResponse, error)
 	// Drains the broker: it stops accepting tasks, asks its sessions to leave, and hands over its shards.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
-	// Returns the figures of one broker, or of all brokers together, for `agenthub top`.
+	// Returns the statistics of one broker or of the whole cluster, for `agenthub top`.
 	Stats(context.Context, *StatsRequest) (*StatsResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }

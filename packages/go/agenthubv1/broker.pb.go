@@ -37,11 +37,11 @@ const (
 	TaskState_TASK_STATE_FAILED    TaskState = 5
 	TaskState_TASK_STATE_CANCELLED TaskState = 6
 	TaskState_TASK_STATE_EXPIRED   TaskState = 7
-	// The broker gave up on it. It is in `dead:<mailbox>`.
+	// Dead-lettered. It is in `dead:<mailbox>`.
 	TaskState_TASK_STATE_DEAD TaskState = 8
 	// Written to a subscriber whose protocol has no acknowledgements.
 	TaskState_TASK_STATE_DELIVERED TaskState = 9
-	// Finished, but the outcome is no longer remembered.
+	// Finished, but the broker has discarded the outcome.
 	TaskState_TASK_STATE_FINISHED TaskState = 10
 )
 
@@ -102,37 +102,36 @@ func (TaskState) EnumDescriptor() ([]byte, []int) {
 	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{0}
 }
 
-// What keeps a task from being finished.
+// Why a task has not finished.
 type WaitCause int32
 
 const (
 	WaitCause_WAIT_CAUSE_UNSPECIFIED WaitCause = 0
-	// Only the tasks before it. It is delivered in its turn.
+	// Other tasks are ahead of it in the queue.
 	WaitCause_WAIT_CAUSE_TURN WaitCause = 1
-	// Its publisher asked that it not be delivered before `until_ms`.
+	// Its publisher delayed it until `until_ms`.
 	WaitCause_WAIT_CAUSE_DELAY WaitCause = 2
-	// An attempt failed, or a worker handed the task back for a while. The next attempt begins at `until_ms` or later.
+	// An attempt failed, or a worker released the task with a delay. The next attempt begins at `until_ms` or later.
 	WaitCause_WAIT_CAUSE_BACKOFF WaitCause = 3
 	// No worker is attached to its mailbox.
 	WaitCause_WAIT_CAUSE_NO_WORKER WaitCause = 4
 	// Workers are attached, but none of them accepts its type.
 	WaitCause_WAIT_CAUSE_TYPE WaitCause = 5
-	// All workers that accept it hold as many tasks as they may.
+	// The windows of all workers that accept its type are full.
 	WaitCause_WAIT_CAUSE_CREDIT WaitCause = 6
 	// A worker holds it.
 	WaitCause_WAIT_CAUSE_WORK WaitCause = 7
 	// The log is so full that no task is delivered until others have ended.
 	WaitCause_WAIT_CAUSE_LOG WaitCause = 8
-	// The broker is not delivering anything from the shard: it has only just taken it over, it is draining, or the log
-	// does not respond.
+	// The shard is not delivering: its owner has just taken it over or is draining, or the log does not respond.
 	WaitCause_WAIT_CAUSE_OWNER WaitCause = 9
-	// Its end has been decided and is being written to the log.
+	// Its outcome is being written to the log.
 	WaitCause_WAIT_CAUSE_ENDING WaitCause = 10
 	// Its mailbox is throttled. It delivers the next task at `until_ms` or, if that is not set, when a running task has
 	// ended.
 	WaitCause_WAIT_CAUSE_THROTTLE WaitCause = 11
-	// Two workers have died while they had it, so it may be to blame. A worker gets one such task at a time, and all that
-	// accept it have another one.
+	// It is a suspected poison message, because two workers died while holding it. A worker gets one suspect at a time,
+	// and every eligible worker already holds one.
 	WaitCause_WAIT_CAUSE_SUSPECT WaitCause = 12
 )
 
@@ -318,7 +317,8 @@ type TaskView struct {
 	// When it may be delivered, if it is delayed.
 	NotBeforeMs int64 `protobuf:"varint,10,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
 	DeadlineMs  int64 `protobuf:"varint,11,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
-	// The session and the agent that hold it, if it is running. For a dead letter, `executor` made the last attempt.
+	// The session and the agent that hold the lease, if it is running. For a dead letter, `executor` made the last
+	// attempt.
 	SessionId string `protobuf:"bytes,12,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Executor  string `protobuf:"bytes,13,opt,name=executor,proto3" json:"executor,omitempty"`
 	// For dead letters: the reason and the last error.
@@ -334,9 +334,9 @@ type TaskView struct {
 	Task *Task `protobuf:"bytes,20,opt,name=task,proto3" json:"task,omitempty"`
 	// Unix milliseconds at which its worker received it, if it is running.
 	HeldSinceMs int64 `protobuf:"varint,21,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`
-	// What it waits for, if it is queued or delayed.
+	// Why it is waiting, if it is queued or delayed.
 	WaitsFor WaitCause `protobuf:"varint,22,opt,name=waits_for,json=waitsFor,proto3,enum=agenthub.v1.WaitCause" json:"waits_for,omitempty"`
-	// Set if it repeats. `not_before_ms` is then the next time, and `accepted_at_ms` the last.
+	// Set for a schedule. `not_before_ms` is then its next occurrence, and `accepted_at_ms` its previous one.
 	Repeat *Repeat `protobuf:"bytes,23,opt,name=repeat,proto3" json:"repeat,omitempty"`
 	// For dead letters: the stack trace of the last error, if the worker sent one.
 	DeadStack     string `protobuf:"bytes,24,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
@@ -549,7 +549,7 @@ type GetTaskRequest struct {
 	Mailbox string `protobuf:"bytes,2,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// Return the task itself, including its payload.
 	IncludeTask bool `protobuf:"varint,3,opt,name=include_task,json=includeTask,proto3" json:"include_task,omitempty"`
-	// Return what the task is waiting for.
+	// Return why the task is waiting.
 	Explain bool `protobuf:"varint,4,opt,name=explain,proto3" json:"explain,omitempty"`
 	// Return the result, if it is kept.
 	IncludeResult bool `protobuf:"varint,5,opt,name=include_result,json=includeResult,proto3" json:"include_result,omitempty"`
@@ -627,8 +627,8 @@ type GetTaskResponse struct {
 	Task  *TaskView              `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
 	// Set if it was requested and the task is queued, delayed or running.
 	Wait *TaskWait `protobuf:"bytes,2,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Set if it was requested, the caller may read the results of the requester, and the result is kept: because of
-	// `Task.keep_result`, or because the task is a dead letter. The latter has no payload.
+	// Set if it was requested, the caller may read the requester's results, and the result is stored: because of
+	// `Task.keep_result`, or because the task is a dead letter. The result of a dead letter has no payload.
 	Result        *Result `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -692,8 +692,8 @@ type TaskWait struct {
 	Broker string `protobuf:"bytes,2,opt,name=broker,proto3" json:"broker,omitempty"`
 	// How many deliverable tasks in its mailbox come before it. 100,000 stands for that many or more.
 	Ahead uint32 `protobuf:"varint,3,opt,name=ahead,proto3" json:"ahead,omitempty"`
-	// How many workers are attached to its mailbox, how many of them accept its type, and how many tasks those would take
-	// now.
+	// How many workers are attached to its mailbox, how many of them accept its type, and how many more tasks those can
+	// accept.
 	Workers uint32 `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`
 	Willing uint32 `protobuf:"varint,5,opt,name=willing,proto3" json:"willing,omitempty"`
 	Credit  uint32 `protobuf:"varint,6,opt,name=credit,proto3" json:"credit,omitempty"`
@@ -703,9 +703,9 @@ type TaskWait struct {
 	HeldSinceMs int64 `protobuf:"varint,8,opt,name=held_since_ms,json=heldSinceMs,proto3" json:"held_since_ms,omitempty"`
 	// The attachment that received the task is gone: the session lost its connection, or detached from the mailbox.
 	HolderGone bool `protobuf:"varint,9,opt,name=holder_gone,json=holderGone,proto3" json:"holder_gone,omitempty"`
-	// The mailbox that its publisher named. If that is a split capability, the task waits in one of its parts.
+	// The mailbox that its publisher named. If that is a partitioned capability, the task waits in one of its partitions.
 	Mailbox string `protobuf:"bytes,10,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
-	// Why its latest attempt failed, as long as the broker remembers it.
+	// The error of its latest attempt, if the broker still has it.
 	Error         string `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1088,7 +1088,7 @@ type WatchTasksRequest struct {
 	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// Only tasks of these types. Empty means all.
 	Types []string `protobuf:"bytes,2,rep,name=types,proto3" json:"types,omitempty"`
-	// `next` of the previous response. If empty, there are no events yet, and the next response has all from now on.
+	// `next` of the previous response. If empty, the response has no events, and its `next` marks the present.
 	After         string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1147,7 +1147,7 @@ func (x *WatchTasksRequest) GetAfter() string {
 
 type WatchTasksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order in which they happened.
+	// In chronological order.
 	Events []*TaskEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	Next   string       `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
 	// Some events before these may be missing: there were too many, the previous call was more than 10 s ago, or another
@@ -1208,25 +1208,25 @@ func (x *WatchTasksResponse) GetIncomplete() bool {
 	return false
 }
 
-// Something that has happened to a task.
+// A state change of a task.
 type TaskEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	AtMs  int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	// What the task is from now on. It is `QUEUED` or `DELAYED` when it has arrived, and when an attempt is over and another
-	// one will follow.
+	// The new state. It is `QUEUED` or `DELAYED` when the task arrives, and when an attempt ends that will be followed by
+	// another.
 	State TaskState `protobuf:"varint,2,opt,name=state,proto3,enum=agenthub.v1.TaskState" json:"state,omitempty"`
 	Id    string    `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// The mailbox that its publisher named.
 	Mailbox   string `protobuf:"bytes,4,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	Type      string `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
 	Requester string `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
-	// The agent that works on it, or has done so until now.
+	// The agent that holds the task, or held it until this event.
 	Executor string `protobuf:"bytes,7,opt,name=executor,proto3" json:"executor,omitempty"`
-	// The attempt that this is about, from 1.
+	// The number of the attempt, from 1.
 	Attempt uint32 `protobuf:"varint,8,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// Why an attempt has failed, or the task was given up or cancelled.
+	// Why the attempt failed, or why the task was dead-lettered or cancelled.
 	Error string `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`
-	// The whole task, when it has arrived.
+	// The whole task, in the event of its arrival.
 	Task          *Task `protobuf:"bytes,10,opt,name=task,proto3" json:"task,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1383,7 +1383,7 @@ type LocateResponse struct {
 	Broker string                 `protobuf:"bytes,3,opt,name=broker,proto3" json:"broker,omitempty"`
 	// Where clients can reach that broker directly. Empty if only the address of the whole cluster is reachable.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
-	// All parts of a split capability; the fields above describe the first one. Empty if it is not split.
+	// All partitions of a partitioned capability; the fields above describe the first. Otherwise empty.
 	Parts         []*MailboxPart `protobuf:"bytes,5,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1654,7 +1654,7 @@ type BrokerView struct {
 	// The pool whose shards it may own.
 	Pool string `protobuf:"bytes,12,opt,name=pool,proto3" json:"pool,omitempty"`
 	// The broker does not respond, or can't reach the others, for example because NATS is down. The other fields then
-	// show what was known last.
+	// show the last known values.
 	CutOff bool `protobuf:"varint,13,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
 	// How many of its shards have a log that does not respond, for example because NATS has no quorum. Their tasks wait,
 	// and new ones are refused.

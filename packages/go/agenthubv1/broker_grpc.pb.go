@@ -36,7 +36,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type BrokerClient interface {
 	// Opens a session, in which many agents can publish and work over one stream. The first frame must contain `Hello`.
-	// Closing the stream does not end the session: it can be resumed within its grace time.
+	// Closing the stream does not end the session: it can be resumed within its grace period.
 	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ClientFrame, ServerFrame], error)
 	// Publishes tasks without a session. `PublishResponse.ack` names the ones that were refused.
 	Publish(ctx context.Context, in *PublishRequest, opts ...grpc.CallOption) (*PublishResponse, error)
@@ -47,8 +47,8 @@ type BrokerClient interface {
 	CancelTask(ctx context.Context, in *CancelTaskRequest, opts ...grpc.CallOption) (*CancelTaskResponse, error)
 	// Lists unfinished tasks and dead letters, by shard and then in the order of their acceptance.
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksResponse, error)
-	// Returns what has happened to the tasks of a mailbox since the previous call. This has no influence on them: they wait
-	// for workers as if nobody watched. Call it again and again, a few times a second.
+	// Returns the task events of a mailbox since the previous call, without affecting delivery. Poll it a few times per
+	// second.
 	WatchTasks(ctx context.Context, in *WatchTasksRequest, opts ...grpc.CallOption) (*WatchTasksResponse, error)
 	// Returns the broker that serves a mailbox.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
@@ -152,7 +152,7 @@ func (c *brokerClient) DescribeCluster(ctx context.Context, in *DescribeClusterR
 // for forward compatibility.
 type BrokerServer interface {
 	// Opens a session, in which many agents can publish and work over one stream. The first frame must contain `Hello`.
-	// Closing the stream does not end the session: it can be resumed within its grace time.
+	// Closing the stream does not end the session: it can be resumed within its grace period.
 	Connect(grpc.BidiStreamingServer[ClientFrame, ServerFrame]) error
 	// Publishes tasks without a session. `PublishResponse.ack` names the ones that were refused.
 	Publish(context.Context, *PublishRequest) (*PublishResponse, error)
@@ -163,8 +163,8 @@ type BrokerServer interface {
 	CancelTask(context.Context, *CancelTaskRequest) (*CancelTaskResponse, error)
 	// Lists unfinished tasks and dead letters, by shard and then in the order of their acceptance.
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error)
-	// Returns what has happened to the tasks of a mailbox since the previous call. This has no influence on them: they wait
-	// for workers as if nobody watched. Call it again and again, a few times a second.
+	// Returns the task events of a mailbox since the previous call, without affecting delivery. Poll it a few times per
+	// second.
 	WatchTasks(context.Context, *WatchTasksRequest) (*WatchTasksResponse, error)
 	// Returns the broker that serves a mailbox.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)

@@ -1,5 +1,5 @@
-// The event bus of existing agents: unary publishes and server-streamed subscriptions, without acknowledgements. Names,
-// numbers and messages are fixed by its clients.
+// The API of the Go AgentHub, which this broker replaces: unary publishes and server-streamed subscriptions, without
+// acknowledgements. Existing clients depend on its names, numbers and error messages.
 //
 // Clients of the event bus and sessions of `agenthub.v1` can work with each other. A session receives an event bus
 // message unchanged, as the payload of a native message with the content type `application/protobuf;
@@ -255,7 +255,7 @@ export type PublishResponse = Message<"eventbus.PublishResponse"> & {
   success: boolean;
 
   /**
-   * Why the call had no effect, for people.
+   * A human-readable reason why the call had no effect.
    *
    * @generated from field: string error = 2;
    */
@@ -427,8 +427,8 @@ export const EventBus: GenService<{
   },
   /**
    * Reports how a task ended: COMPLETED, FAILED or CANCELLED. Other statuses are passed on, but do not end the task.
-   * The task is the one with that id in the executor's mailbox or, if there is none, one with that id that was
-   * delivered to anybody. A result for an unknown task goes to every open result stream.
+   * The result belongs to the task with that id in the executor's mailbox or, if there is none, to one with that id
+   * that was delivered to any stream. A result for an unknown task goes to every open result stream.
    *
    * @generated from rpc eventbus.EventBus.PublishTaskResult
    */

@@ -66,15 +66,15 @@ export type MailboxView = Message<"agenthub.v1.MailboxView"> & {
   listeners: number;
 
   /**
-   * How many more tasks its workers would take now.
+   * How many more tasks its workers can accept.
    *
    * @generated from field: uint32 credit = 9;
    */
   credit: number;
 
   /**
-   * How long the task that is next in line has waited since it was accepted, in milliseconds. For dead letters, the
-   * time since the first one died.
+   * Milliseconds since the task at the head of the queue was accepted. For dead letters, since the first one was
+   * dead-lettered.
    *
    * @generated from field: uint64 oldest_ms = 10;
    */
@@ -190,7 +190,7 @@ export type AgentView = Message<"agenthub.v1.AgentView"> & {
   window: number;
 
   /**
-   * Tasks that count in its window. For a while after their shard has got a new owner, it may hold more.
+   * Tasks that count against its window. For a while after their shard has changed owners, the agent may hold more.
    *
    * @generated from field: uint32 in_flight = 7;
    */
@@ -217,8 +217,8 @@ export type AgentView = Message<"agenthub.v1.AgentView"> & {
   attachedAtMs: bigint;
 
   /**
-   * The number that the client chose for the attachment. A split capability has one view per part; further parts have
-   * numbers from 2^31 on.
+   * The number that the client chose for the attachment. A partitioned capability has one view per partition; those
+   * after the first have numbers from 2^31.
    *
    * @generated from field: uint32 attachment = 12;
    */
@@ -438,8 +438,8 @@ export type ImportedTask = Message<"agenthub.v1.ImportedTask"> & {
   deadlineMs: bigint;
 
   /**
-   * For dead letters: the reason, the last error, and the time of death. A result that is kept in the place of its task
-   * has a reason and a time, too.
+   * For dead letters: the reason, the last error, and the time of dead-lettering. A kept result also has a reason and a
+   * time.
    *
    * @generated from field: string dead_reason = 10;
    */
@@ -572,7 +572,7 @@ export type ShardView = Message<"agenthub.v1.ShardView"> & {
   tasksPerSecond: number;
 
   /**
-   * Results and notices that are on their way to other shards.
+   * Results and notices in the outbox, waiting to be relayed to other shards.
    *
    * @generated from field: uint64 outbox = 11;
    */
@@ -593,7 +593,7 @@ export type ShardView = Message<"agenthub.v1.ShardView"> & {
   pool: string;
 
   /**
-   * The broker that the shard was pinned to by hand. Empty if it is not pinned.
+   * The broker that the shard is pinned to, if any.
    *
    * @generated from field: string pinned = 14;
    */
@@ -655,7 +655,7 @@ export type MoveShardRequest = Message<"agenthub.v1.MoveShardRequest"> & {
   shard: number;
 
   /**
-   * The id of a broker, or the beginning of an id if only one broker matches.
+   * The id of a broker, or an unambiguous prefix of one.
    *
    * @generated from field: string broker = 2;
    */
@@ -744,7 +744,7 @@ export type Pool = Message<"agenthub.v1.Pool"> & {
   shards: number;
 
   /**
-   * Live brokers that may own these shards. 0 means that nobody serves the pool: what is published to it waits.
+   * Live brokers that may own these shards. If 0, publishes to the pool wait.
    *
    * @generated from field: uint32 brokers = 4;
    */
@@ -832,8 +832,8 @@ export type PlacementRule = Message<"agenthub.v1.PlacementRule"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * The number of mailboxes that each matching capability is split into, without order between them. Only with
-   * `task_types`; 0 means 1.
+   * The number of partitions of each matching capability. There is no order between partitions. Only with `task_types`;
+   * 0 means 1.
    *
    * @generated from field: uint32 spread = 6;
    */
@@ -857,7 +857,7 @@ export type Placement = Message<"agenthub.v1.Placement"> & {
   pools: Pool[];
 
   /**
-   * Raised by every change. 0 means that no rules have ever been set.
+   * Incremented by every change. 0 means that no rules have ever been set.
    *
    * @generated from field: uint64 version = 2;
    */
@@ -871,7 +871,7 @@ export type Placement = Message<"agenthub.v1.Placement"> & {
   defaultPool: string;
 
   /**
-   * In order: the first rule that matches counts.
+   * The first matching rule applies.
    *
    * @generated from field: repeated agenthub.v1.PlacementRule rules = 4;
    */
@@ -920,7 +920,7 @@ export const GetPlacementResponseSchema: GenMessage<GetPlacementResponse> = /*@_
  */
 export type SetPlacementRequest = Message<"agenthub.v1.SetPlacementRequest"> & {
   /**
-   * The version of the rules to replace. If there are newer ones by now, the call fails with ABORTED.
+   * The version of the rules to replace. If it is outdated, the call fails with ABORTED.
    *
    * @generated from field: uint64 version = 1;
    */
@@ -977,7 +977,7 @@ export type DrainRequest = Message<"agenthub.v1.DrainRequest"> & {
   cancel: boolean;
 
   /**
-   * Only report how far the drain is.
+   * Only report the progress of the drain.
    *
    * @generated from field: bool status = 2;
    */
@@ -1041,7 +1041,7 @@ export const DrainResponseSchema: GenMessage<DrainResponse> = /*@__PURE__*/
  */
 export type StatsRequest = Message<"agenthub.v1.StatsRequest"> & {
   /**
-   * Return the figures of all brokers together, instead of those of the broker that is asked.
+   * Return the statistics of the whole cluster, instead of those of the broker that receives the call.
    *
    * @generated from field: bool cluster = 1;
    */
@@ -1212,7 +1212,7 @@ export type StatsResponse = Message<"agenthub.v1.StatsResponse"> & {
   shards: ShardView[];
 
   /**
-   * The number of brokers that these figures cover.
+   * The number of brokers that these statistics cover.
    *
    * @generated from field: uint32 brokers = 30;
    */
@@ -1319,7 +1319,7 @@ export const Admin: GenService<{
     output: typeof ImportTasksResponseSchema;
   },
   /**
-   * Lists all shards of the cluster with their owners, positions in the log, and load.
+   * Lists all shards of the cluster with their owners, log positions and load.
    *
    * @generated from rpc agenthub.v1.Admin.ListShards
    */
@@ -1339,7 +1339,7 @@ export const Admin: GenService<{
     output: typeof MoveShardResponseSchema;
   },
   /**
-   * Removes the pin from a shard that was moved by hand, so that any broker may own it again.
+   * Removes the pin from a manually moved shard, so that any broker may own it again.
    *
    * @generated from rpc agenthub.v1.Admin.UnpinShard
    */
@@ -1349,7 +1349,7 @@ export const Admin: GenService<{
     output: typeof UnpinShardResponseSchema;
   },
   /**
-   * Returns the pools, and the rules that say which mailboxes live in which pool.
+   * Returns the pools, and the rules that assign mailboxes to pools.
    *
    * @generated from rpc agenthub.v1.Admin.GetPlacement
    */
@@ -1359,7 +1359,7 @@ export const Admin: GenService<{
     output: typeof GetPlacementResponseSchema;
   },
   /**
-   * Replaces the placement rules of the given version. Tasks that live elsewhere under the new rules are moved.
+   * Replaces the placement rules of the given version. Tasks whose pool changes are migrated.
    *
    * @generated from rpc agenthub.v1.Admin.SetPlacement
    */
@@ -1379,7 +1379,7 @@ export const Admin: GenService<{
     output: typeof DrainResponseSchema;
   },
   /**
-   * Returns the figures of one broker, or of all brokers together, for `agenthub top`.
+   * Returns the statistics of one broker or of the whole cluster, for `agenthub top`.
    *
    * @generated from rpc agenthub.v1.Admin.Stats
    */

@@ -130,7 +130,8 @@ export type TaskView = Message<"agenthub.v1.TaskView"> & {
   deadlineMs: bigint;
 
   /**
-   * The session and the agent that hold it, if it is running. For a dead letter, `executor` made the last attempt.
+   * The session and the agent that hold the lease, if it is running. For a dead letter, `executor` made the last
+   * attempt.
    *
    * @generated from field: string session_id = 12;
    */
@@ -192,14 +193,14 @@ export type TaskView = Message<"agenthub.v1.TaskView"> & {
   heldSinceMs: bigint;
 
   /**
-   * What it waits for, if it is queued or delayed.
+   * Why it is waiting, if it is queued or delayed.
    *
    * @generated from field: agenthub.v1.WaitCause waits_for = 22;
    */
   waitsFor: WaitCause;
 
   /**
-   * Set if it repeats. `not_before_ms` is then the next time, and `accepted_at_ms` the last.
+   * Set for a schedule. `not_before_ms` is then its next occurrence, and `accepted_at_ms` its previous one.
    *
    * @generated from field: agenthub.v1.Repeat repeat = 23;
    */
@@ -244,7 +245,7 @@ export type GetTaskRequest = Message<"agenthub.v1.GetTaskRequest"> & {
   includeTask: boolean;
 
   /**
-   * Return what the task is waiting for.
+   * Return why the task is waiting.
    *
    * @generated from field: bool explain = 4;
    */
@@ -282,8 +283,8 @@ export type GetTaskResponse = Message<"agenthub.v1.GetTaskResponse"> & {
   wait?: TaskWait | undefined;
 
   /**
-   * Set if it was requested, the caller may read the results of the requester, and the result is kept: because of
-   * `Task.keep_result`, or because the task is a dead letter. The latter has no payload.
+   * Set if it was requested, the caller may read the requester's results, and the result is stored: because of
+   * `Task.keep_result`, or because the task is a dead letter. The result of a dead letter has no payload.
    *
    * @generated from field: agenthub.v1.Result result = 3;
    */
@@ -321,8 +322,8 @@ export type TaskWait = Message<"agenthub.v1.TaskWait"> & {
   ahead: number;
 
   /**
-   * How many workers are attached to its mailbox, how many of them accept its type, and how many tasks those would take
-   * now.
+   * How many workers are attached to its mailbox, how many of them accept its type, and how many more tasks those can
+   * accept.
    *
    * @generated from field: uint32 workers = 4;
    */
@@ -360,14 +361,14 @@ export type TaskWait = Message<"agenthub.v1.TaskWait"> & {
   holderGone: boolean;
 
   /**
-   * The mailbox that its publisher named. If that is a split capability, the task waits in one of its parts.
+   * The mailbox that its publisher named. If that is a partitioned capability, the task waits in one of its partitions.
    *
    * @generated from field: string mailbox = 10;
    */
   mailbox: string;
 
   /**
-   * Why its latest attempt failed, as long as the broker remembers it.
+   * The error of its latest attempt, if the broker still has it.
    *
    * @generated from field: string error = 11;
    */
@@ -533,7 +534,7 @@ export type WatchTasksRequest = Message<"agenthub.v1.WatchTasksRequest"> & {
   types: string[];
 
   /**
-   * `next` of the previous response. If empty, there are no events yet, and the next response has all from now on.
+   * `next` of the previous response. If empty, the response has no events, and its `next` marks the present.
    *
    * @generated from field: string after = 3;
    */
@@ -552,7 +553,7 @@ export const WatchTasksRequestSchema: GenMessage<WatchTasksRequest> = /*@__PURE_
  */
 export type WatchTasksResponse = Message<"agenthub.v1.WatchTasksResponse"> & {
   /**
-   * In the order in which they happened.
+   * In chronological order.
    *
    * @generated from field: repeated agenthub.v1.TaskEvent events = 1;
    */
@@ -580,7 +581,7 @@ export const WatchTasksResponseSchema: GenMessage<WatchTasksResponse> = /*@__PUR
   messageDesc(file_agenthub_v1_broker, 11);
 
 /**
- * Something that has happened to a task.
+ * A state change of a task.
  *
  * @generated from message agenthub.v1.TaskEvent
  */
@@ -591,8 +592,8 @@ export type TaskEvent = Message<"agenthub.v1.TaskEvent"> & {
   atMs: bigint;
 
   /**
-   * What the task is from now on. It is `QUEUED` or `DELAYED` when it has arrived, and when an attempt is over and another
-   * one will follow.
+   * The new state. It is `QUEUED` or `DELAYED` when the task arrives, and when an attempt ends that will be followed by
+   * another.
    *
    * @generated from field: agenthub.v1.TaskState state = 2;
    */
@@ -621,28 +622,28 @@ export type TaskEvent = Message<"agenthub.v1.TaskEvent"> & {
   requester: string;
 
   /**
-   * The agent that works on it, or has done so until now.
+   * The agent that holds the task, or held it until this event.
    *
    * @generated from field: string executor = 7;
    */
   executor: string;
 
   /**
-   * The attempt that this is about, from 1.
+   * The number of the attempt, from 1.
    *
    * @generated from field: uint32 attempt = 8;
    */
   attempt: number;
 
   /**
-   * Why an attempt has failed, or the task was given up or cancelled.
+   * Why the attempt failed, or why the task was dead-lettered or cancelled.
    *
    * @generated from field: string error = 9;
    */
   error: string;
 
   /**
-   * The whole task, when it has arrived.
+   * The whole task, in the event of its arrival.
    *
    * @generated from field: agenthub.v1.Task task = 10;
    */
@@ -700,7 +701,7 @@ export type LocateResponse = Message<"agenthub.v1.LocateResponse"> & {
   address: string;
 
   /**
-   * All parts of a split capability; the fields above describe the first one. Empty if it is not split.
+   * All partitions of a partitioned capability; the fields above describe the first. Otherwise empty.
    *
    * @generated from field: repeated agenthub.v1.MailboxPart parts = 5;
    */
@@ -872,7 +873,7 @@ export type BrokerView = Message<"agenthub.v1.BrokerView"> & {
 
   /**
    * The broker does not respond, or can't reach the others, for example because NATS is down. The other fields then
-   * show what was known last.
+   * show the last known values.
    *
    * @generated from field: bool cut_off = 13;
    */
@@ -945,7 +946,7 @@ export const TaskState = {
   EXPIRED: 7,
 
   /**
-   * The broker gave up on it. It is in `dead:<mailbox>`.
+   * Dead-lettered. It is in `dead:<mailbox>`.
    *
    * @generated from enum value: TASK_STATE_DEAD = 8;
    */
@@ -959,7 +960,7 @@ export const TaskState = {
   DELIVERED: 9,
 
   /**
-   * Finished, but the outcome is no longer remembered.
+   * Finished, but the broker has discarded the outcome.
    *
    * @generated from enum value: TASK_STATE_FINISHED = 10;
    */
@@ -978,7 +979,7 @@ export const TaskStateSchema: GenEnum<TaskState> = /*@__PURE__*/
   enumDesc(file_agenthub_v1_broker, 0);
 
 /**
- * What keeps a task from being finished.
+ * Why a task has not finished.
  *
  * @generated from enum agenthub.v1.WaitCause
  */
@@ -989,21 +990,21 @@ export const WaitCause = {
   UNSPECIFIED: 0,
 
   /**
-   * Only the tasks before it. It is delivered in its turn.
+   * Other tasks are ahead of it in the queue.
    *
    * @generated from enum value: WAIT_CAUSE_TURN = 1;
    */
   TURN: 1,
 
   /**
-   * Its publisher asked that it not be delivered before `until_ms`.
+   * Its publisher delayed it until `until_ms`.
    *
    * @generated from enum value: WAIT_CAUSE_DELAY = 2;
    */
   DELAY: 2,
 
   /**
-   * An attempt failed, or a worker handed the task back for a while. The next attempt begins at `until_ms` or later.
+   * An attempt failed, or a worker released the task with a delay. The next attempt begins at `until_ms` or later.
    *
    * @generated from enum value: WAIT_CAUSE_BACKOFF = 3;
    */
@@ -1024,7 +1025,7 @@ export const WaitCause = {
   TYPE: 5,
 
   /**
-   * All workers that accept it hold as many tasks as they may.
+   * The windows of all workers that accept its type are full.
    *
    * @generated from enum value: WAIT_CAUSE_CREDIT = 6;
    */
@@ -1045,15 +1046,14 @@ export const WaitCause = {
   LOG: 8,
 
   /**
-   * The broker is not delivering anything from the shard: it has only just taken it over, it is draining, or the log
-   * does not respond.
+   * The shard is not delivering: its owner has just taken it over or is draining, or the log does not respond.
    *
    * @generated from enum value: WAIT_CAUSE_OWNER = 9;
    */
   OWNER: 9,
 
   /**
-   * Its end has been decided and is being written to the log.
+   * Its outcome is being written to the log.
    *
    * @generated from enum value: WAIT_CAUSE_ENDING = 10;
    */
@@ -1068,8 +1068,8 @@ export const WaitCause = {
   THROTTLE: 11,
 
   /**
-   * Two workers have died while they had it, so it may be to blame. A worker gets one such task at a time, and all that
-   * accept it have another one.
+   * It is a suspected poison message, because two workers died while holding it. A worker gets one suspect at a time,
+   * and every eligible worker already holds one.
    *
    * @generated from enum value: WAIT_CAUSE_SUSPECT = 12;
    */
@@ -1077,7 +1077,7 @@ export const WaitCause = {
 } as const;
 
 /**
- * What keeps a task from being finished.
+ * Why a task has not finished.
  *
  * @generated from enum agenthub.v1.WaitCause
  */
@@ -1095,7 +1095,7 @@ export const WaitCauseSchema: GenEnum<WaitCause> = /*@__PURE__*/
 export const Broker: GenService<{
   /**
    * Opens a session, in which many agents can publish and work over one stream. The first frame must contain `Hello`.
-   * Closing the stream does not end the session: it can be resumed within its grace time.
+   * Closing the stream does not end the session: it can be resumed within its grace period.
    *
    * @generated from rpc agenthub.v1.Broker.Connect
    */
@@ -1146,8 +1146,8 @@ export const Broker: GenService<{
     output: typeof ListTasksResponseSchema;
   },
   /**
-   * Returns what has happened to the tasks of a mailbox since the previous call. This has no influence on them: they wait
-   * for workers as if nobody watched. Call it again and again, a few times a second.
+   * Returns the task events of a mailbox since the previous call, without affecting delivery. Poll it a few times per
+   * second.
    *
    * @generated from rpc agenthub.v1.Broker.WatchTasks
    */
