@@ -30,5 +30,5 @@ USER 65532:65532
 EXPOSE 50051 8080
 # Kubernetes probes /healthz and /readyz itself.
 HEALTHCHECK NONE
-ENTRYPOINT ["node", "--initial-old-space-size=256", "--concurrent-turbofan-max-threads=1", "dist/cli/main.js"]
+ENTRYPOINT ["node", "dist/cli/main.js"]
 CMD ["serve"]

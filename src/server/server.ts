@@ -28,6 +28,7 @@ import { sleep } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
 import { stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
+import { setV8Flags } from './v8-flags.ts';
 
 /** Interval between the records of busy owners, in milliseconds. */
 const TICK_MS = 2;
@@ -100,6 +101,7 @@ export async function startBroker(
   logger: Logger,
   sharing: SharedPortOptions = {},
 ): Promise<BrokerProcess> {
+  setV8Flags();
   const config = fitted(wanted);
   // What is open is closed in reverse order: now if the broker can't start, otherwise when it stops.
   await using open = new AsyncDisposableStack();

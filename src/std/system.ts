@@ -2,8 +2,6 @@ import { randomBytes, randomFillSync } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 // The whole module: an old Node would fail at a name that it does not have, before the command line says that it is old.
 import module from 'node:module';
-import { availableParallelism } from 'node:os';
-import { setFlagsFromString } from 'node:v8';
 import type { Clock, Random, Timer } from './clock.ts';
 
 /** The longest delay that setTimeout accepts; a longer one would fire at once. */
@@ -34,21 +32,6 @@ export function packageVersion(): string {
   // Builds differ in how deep this file lies.
   const manifest = readFileSync(module.findPackageJSON(import.meta.url)!, 'utf8');
   return (JSON.parse(manifest) as { version: string }).version;
-}
-
-/** Sets V8 up for a busy broker. This affects the whole process, so it is only for those that run nothing else. */
-export function tuneV8(): void {
-  // Buffers count as part of the heap. By default, there is a full garbage collection whenever 64 MB of them have been
-  // allocated, even if they are long gone: more than once a second, which doubles the 99th percentile of task latency
-  // (https://github.com/nodejs/node/issues/61967).
-  setFlagsFromString('--external-memory-accounted-in-global-limit');
-  // When many objects from one place in the code survive, as in a burst or a backlog, V8 makes all later ones old at once.
-  // Then they keep what they point to, such as whole records, until a full collection.
-  setFlagsFromString('--no-allocation-site-pretenuring');
-  // A task passes through many small functions. By default, the compiler inlines only 920 bytes of them into one.
-  setFlagsFromString('--max-inlined-bytecode-size-cumulative=3000');
-  // A collection of young objects takes a millisecond. With helper threads and no core to spare, it waits for them.
-  if (availableParallelism() <= 2) setFlagsFromString('--no-parallel-scavenge');
 }
 
 /**

@@ -6,9 +6,9 @@ import { Child } from './child.ts';
 import type { LoadCalls } from './load/main.ts';
 
 /**
- * Room for the garbage of the process that makes the load. Otherwise it would pause for 10 to 30 ms three times a
- * second, which would count as delays of the broker. New objects get little of it, and no threads of their own collect
- * them: thousands of buffers that are freed at once, on the processor that the broker needs, also take 10 ms.
+ * V8 options of the load generator, whose garbage collection pauses would count as latency of the broker. A large old
+ * space avoids full collections of 10 to 30 ms, three times a second. The young generation is small and collected on the
+ * main thread, because freeing thousands of buffers at once on the broker's core also takes 10 ms.
  */
 const ROOMY = [
   '--initial-old-space-size=2000',
@@ -17,16 +17,14 @@ const ROOMY = [
   '--single-threaded-gc',
 ];
 
-/** The same heap as for the command `agenthub`. Without it, a busy process looks for garbage several times a second. */
+/** For busy processes other than the broker, which would otherwise run several full collections a second. */
 export const HEAP = '--initial-old-space-size=256';
-/** As many threads for V8's compiler as the command `agenthub` has. */
-const COMPILER = '--concurrent-turbofan-max-threads=1';
 
 /** Options of a {@link Rig}. */
 export interface RigOptions {
   /** Whether to run only briefly, to see that everything works. */
   readonly quick: boolean;
-  /** Where brokers keep their logs. Its device is the one that is measured. */
+  /** Where brokers keep their logs. Its disk is the one that is measured. */
   readonly folder: string;
   /** The folder for CPU profiles of the brokers. */
   readonly profile: string | undefined;
@@ -43,7 +41,7 @@ export interface RunningBroker {
   readonly httpPort: number;
 }
 
-/** Starts and ends the processes of a measurement. */
+/** Starts and stops the processes of a measurement. */
 export class Rig {
   readonly quick: boolean;
   readonly folder: string;
@@ -66,7 +64,7 @@ export class Rig {
   ): Promise<T> {
     const dir = mkdtempSync(join(this.folder, 'broker-'));
     const profiling = this.profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${this.profile}`];
-    const child = new Child<BrokerCalls>('broker/main.ts', ['--expose-gc', HEAP, COMPILER, ...profiling]);
+    const child = new Child<BrokerCalls>('broker/main.ts', ['--expose-gc', ...profiling]);
     try {
       const { grpc, http } = await child.ask('start', { 'data-dir': dir, ...flags });
       return await use({ child, port: grpc, httpPort: http });
@@ -90,9 +88,9 @@ export class Rig {
     );
   }
 
-  /** Runs `use` with a bare grpc-js peer. */
+  /** Runs `use` with a bare grpc-js server. */
   async bare<T>(use: (child: Child<BareCalls>) => Promise<T>): Promise<T> {
-    const child = new Child<BareCalls>('bare/main.ts', [HEAP, COMPILER]);
+    const child = new Child<BareCalls>('bare/main.ts', [HEAP]);
     try {
       return await use(child);
     } finally {
@@ -100,7 +98,7 @@ export class Rig {
     }
   }
 
-  /** Runs `use` with a process that makes load. */
+  /** Runs `use` with a load generator process. */
   async load<T>(use: (child: Child<LoadCalls>) => Promise<T>): Promise<T> {
     const child = new Child<LoadCalls>('load/main.ts', ROOMY);
     try {

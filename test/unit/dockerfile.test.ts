@@ -15,7 +15,8 @@ describe('the Dockerfile', () => {
   test('starts the same programs, in the same way, as the image that tests run on Kubernetes', () => {
     const { Entrypoint, Cmd, Env, User, WorkingDir } = AGENTHUB_CONFIG;
     expect(said('ENTRYPOINT').map((text) => JSON.parse(text) as unknown)).toEqual([Entrypoint]);
-    expect(readFileSync(join(ROOT, 'agenthub'), 'utf8')).toContain(` ${Entrypoint.slice(1, -1).join(' ')} `);
+    // No Node options: the broker sets its V8 flags itself.
+    expect(Entrypoint).toEqual(['node', 'dist/cli/main.js']);
     expect(said('CMD').map((text) => JSON.parse(text) as unknown)).toEqual([Cmd]);
     expect(said('USER')).toEqual([User]);
     expect(said('WORKDIR')).toEqual([WorkingDir]);

@@ -6,7 +6,6 @@ import { hasLog, shardsOf } from '../../log/file/disk.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError, retryable, toHubError } from '../../std/errors.ts';
 import { silent } from '../../std/logger.ts';
-import { tuneV8 } from '../../std/system.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
@@ -26,10 +25,10 @@ import type { Bring } from '../transfer.ts';
 const PATIENCE_MS = 60_000;
 /** Pause before a retry, in milliseconds, unless the broker names another. */
 const AGAIN_MS = 1000;
-/** How long killed brokers may still count as members of their cluster, in milliseconds. */
+/** How long crashed brokers may still count as members of their cluster, in milliseconds. */
 const GONE_MS = 10_000;
 
-/** The configuration that says where the stopped broker has stored its tasks. */
+/** The configuration sections that locate the log of the stopped broker. */
 const SOURCE_KEYS = ['data', 'nats', 'shards', 'cluster', 'service'];
 
 /** Nothing expires during the import: the new broker applies its own retention. */
@@ -47,7 +46,7 @@ export function addImport(program: Command, cli: Cli): void {
     .command('import')
     .summary('Move the tasks of a stopped broker to a running one')
     .description(
-      'Move unfinished tasks, waiting results and dead letters of a stopped broker to the one that --broker names. The other options say where the stopped one stored them, as for its `agenthub serve`. If this is interrupted, run it again: it continues with what is left.',
+      'Move unfinished tasks, waiting results and dead letters of a stopped broker to the broker given by --broker. The other options locate the log of the stopped broker, as for its `agenthub serve`. If the import is interrupted, run it again to resume.',
     )
     .addHelpText(
       'after',
@@ -103,12 +102,12 @@ async function run(cli: Cli, command: Command, flags: Record<string, unknown>): 
     if (others.length > 0)
       note(
         cli.terminal.stderr,
-        `Other pools are moved by calls of their own: ${others.map(({ name }) => `--cluster-pool ${name}`).join(', ')}`,
+        `Import each other pool separately: ${others.map(({ name }) => `--cluster-pool ${name}`).join(', ')}`,
       );
     const [first] = refused;
     if (first)
       throw new BadOutcome(
-        `${count(refused.length)} are not taken there, and stay where they were: ${first.message}`,
+        `${count(refused.length)} were refused by the target broker, and remain in the source: ${first.message}`,
       );
     if (signal.aborted) throw cutOff();
   } finally {
@@ -120,11 +119,11 @@ function cutOff(): HubError {
   return new HubError('cancelled', 'interrupted; run the same command again to continue');
 }
 
-/** Checks that there is a log, because opening a missing one would create it. It says itself how it was made. */
+/** Checks that the log exists, because opening would create it, and reads its shard count and stream settings. */
 async function sourceOf(config: Config): Promise<Config> {
   const { data, nats } = config;
   if (data.log === 'memory')
-    throw new HubError('invalid', 'there is nothing to import: tasks in memory ended with their broker', {
+    throw new HubError('invalid', 'there is nothing to import: an in-memory log is lost when its broker stops', {
       field: 'data.log',
     });
   if (data.log === 'jetstream') {
@@ -134,16 +133,15 @@ async function sourceOf(config: Config): Promise<Config> {
       const { shards, ...copies } = made;
       return { ...config, shards, nats: { ...nats, ...copies } };
     }
-    const message = `NATS has no data of a broker under ${nats.streamPrefix}; name its prefix with --nats-stream-prefix`;
+    const message = `NATS has no broker data under ${nats.streamPrefix}; specify the prefix with --nats-stream-prefix`;
     throw new HubError('not_found', message);
   }
   if (hasLog(data.dir)) return { ...config, shards: (await shardsOf(data.dir)) ?? config.shards };
-  throw new HubError('not_found', `${data.dir} has no data of a broker; name its folder with --data-dir`);
+  throw new HubError('not_found', `${data.dir} has no broker data; specify the folder with --data-dir`);
 }
 
 /** Starts a private broker on the log. */
 async function open(cli: Cli, command: Command, config: Config): Promise<BrokerProcess> {
-  tuneV8();
   const { data, nats, shards, cluster, service } = config;
   const usual = loadConfig({ env: {}, flags: {} }).config;
   const { startBroker } = await import('../../server/server.ts');
@@ -163,9 +161,7 @@ async function open(cli: Cli, command: Command, config: Config): Promise<BrokerP
   );
 }
 
-/**
- * Waits until this broker serves all shards of its pool. As long as another one does, tasks would still be delivered.
- */
+/** Waits until this broker owns all shards of its pool. Any other owner would still deliver tasks. */
 async function takeAll({ clock }: Cli, { broker }: BrokerProcess): Promise<void> {
   const { cluster, atlas } = broker;
   const others = (): string[] => cluster.members().flatMap(({ id }) => (id === broker.id ? [] : [id]));
@@ -176,15 +172,15 @@ async function takeAll({ clock }: Cli, { broker }: BrokerProcess): Promise<void>
     if (clock.now() > until) {
       const message =
         others().length > 0
-          ? `brokers of the cluster that is to be emptied still run: ${others().join(', ')}; stop them first`
-          : 'the cluster that is to be emptied does not give its shards away; try again';
+          ? `brokers of the source cluster are still running: ${others().join(', ')}; stop them first`
+          : 'the source cluster has not released its shards; try again';
       throw new HubError('conflict', message);
     }
     await sleep(clock, 100);
   }
 }
 
-/** Sends tasks to the target. Waits while it has no room, or can't be reached for a moment. */
+/** Sends tasks to the target broker. Retries while that broker is full or briefly unreachable. */
 function bringing({ clock, terminal }: Cli, target: Caller, signal: AbortSignal): Bring {
   const told = new Set<string>();
   const pause = async ({ message, retryAfterMs = AGAIN_MS }: HubError): Promise<void> => {
@@ -207,7 +203,7 @@ function bringing({ clock, terminal }: Cli, target: Caller, signal: AbortSignal)
         for (const refusal of answer.refused) {
           const error = errorOfRefusal(refusal);
           const item = asked[refusal.index]!;
-          // A refusal without a delay is final: there will never be room for this task.
+          // A refusal without a retry delay is permanent: this task will never fit.
           if (retryable(error) && error.retryAfterMs !== undefined) {
             rest.push([...item]);
             wait = error;

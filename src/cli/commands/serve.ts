@@ -2,7 +2,6 @@ import type { Command } from 'commander';
 import type { Config } from '../../config/schema.ts';
 import { redactUrl } from '../../std/redact-url.ts';
 import type { HubError } from '../../std/errors.ts';
-import { tuneV8 } from '../../std/system.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
 import type { Cli } from '../cli.ts';
 import { aborted } from '../terminal.ts';
@@ -15,7 +14,7 @@ export function addServe(program: Command, cli: Cli): void {
     .command('serve')
     .summary('Run a broker')
     .description(
-      'Run a broker. These flags override environment variables, which override the configuration file; `agenthub config show` prints the result. SIGTERM or Ctrl-C stops the broker gracefully, a second one at once.',
+      'Run a broker. These flags override environment variables, which override the configuration file; `agenthub config show` prints the result. SIGTERM or Ctrl-C stops the broker gracefully; a second signal stops it immediately.',
     )
     .addHelpText(
       'after',
@@ -53,7 +52,7 @@ interface Serving {
   readonly grpcPort: number;
   readonly httpPort: number;
   readonly durability: string;
-  /** Resolves with an error if it can't go on. */
+  /** Resolves with an error if the broker fails fatally. */
   readonly failed: Promise<HubError>;
   stop(): Promise<void>;
 }
@@ -65,7 +64,6 @@ async function start(cli: Cli, config: Config, logger: Logger, threshold: LogThr
     const workers = await startWorkers(config, logger, threshold, cli.version);
     return { ...workers, failed: new Promise(() => {}) };
   }
-  tuneV8();
   const { startServer: startEmbedded } = await import('../../server/server.ts');
   const embedded = await startEmbedded(config, logger, threshold);
   const { id, log } = embedded.broker;
@@ -93,14 +91,14 @@ function welcome(
   const isAsked = (auth.adminTokens ?? []).length > 0 || auth.adminTokensFile !== undefined;
   const at = [
     grpcPort === 50051 ? '' : ` --broker localhost:${grpcPort}`,
-    tls.certFile === undefined ? '' : ' --ca-file <its authority>',
+    tls.certFile === undefined ? '' : ' --ca-file <its CA certificate>',
     tls.clientCaFile === undefined || tls.clientCertificates === 'request'
       ? ''
       : ' --cert-file <a certificate> --key-file <its key>',
     isAsked ? ' --token <a token>' : '',
   ].join('');
   const kept = {
-    memory: 'in memory only: gone when this process ends',
+    memory: 'in memory only: lost when this process exits',
     file: `${data.dir} (${durability})`,
     jetstream: `${nats.streamPrefix}-… on NATS at ${redactUrl(nats.servers.join(', '))} (${durability})`,
   }[data.log];

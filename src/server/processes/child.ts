@@ -5,7 +5,6 @@ import type { BrokerProcess } from '../server.ts';
 import { startBroker } from '../server.ts';
 import type { HttpSubject } from '../../transport/http/server.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
-import { tuneV8 } from '../../std/system.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
 import type { Answers, FromWorker, Question, Start, ToWorker } from './messages.ts';
 import { faultOf } from './messages.ts';
@@ -16,7 +15,6 @@ let logger: Logger | undefined;
 let broker: BrokerProcess | undefined;
 let stopping = false;
 
-tuneV8();
 // A terminal sends these to all processes; the primary decides what to do.
 process.on('SIGINT', () => {});
 process.on('SIGHUP', () => {});

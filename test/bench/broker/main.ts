@@ -1,13 +1,12 @@
 import { loadConfig } from '../../../src/config/load.ts';
 import type { RunningServer } from '../../../src/server/server.ts';
 import { startServer } from '../../../src/server/server.ts';
-import { tuneV8 } from '../../../src/std/system.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { answer } from '../child.ts';
 import { partOf } from '../sampling.ts';
 import { UsageProbe } from '../usage.ts';
 
-/** The broker that is measured, alone in its process. */
+/** The broker under test, alone in its process. */
 const probe = new UsageProbe();
 let hub: RunningServer | undefined;
 let startedWith: Readonly<Record<string, string>> = {};
@@ -30,7 +29,7 @@ const calls = {
       console.error('the broker has failed:', error);
       process.exit(1);
     });
-    // A broker that has run for a while has had a full collection, which changes what the later ones cost.
+    // A long-running broker has had a full collection, which changes the cost of later ones.
     if (isFirst) globalThis.gc?.();
     startedWith = { ...flags, 'grpc-port': String(hub.grpcPort) };
     return { grpc: hub.grpcPort, http: hub.httpPort };
@@ -66,6 +65,4 @@ const calls = {
 /** The functions that this process offers. */
 export type BrokerCalls = typeof calls;
 
-// As `agenthub serve` does.
-tuneV8();
 answer(calls, () => hub?.stop());

@@ -37,12 +37,7 @@ export const NEXT_IMAGE = 'agenthub:next';
 
 /** How its containers start, as in the Dockerfile. */
 export const AGENTHUB_CONFIG = {
-  Entrypoint: [
-    'node',
-    '--initial-old-space-size=256',
-    '--concurrent-turbofan-max-threads=1',
-    'dist/cli/main.js',
-  ],
+  Entrypoint: ['node', 'dist/cli/main.js'],
   Cmd: ['serve'],
   Env: ['PATH=/usr/local/bin:/usr/bin:/bin', 'NODE_ENV=production', 'AGENTHUB_DATA_DIR=/var/lib/agenthub'],
   User: '65532:65532',
