@@ -63,36 +63,41 @@ export interface BrokerOptions {
   readonly metrics: Metrics;
   /** Returns how much memory the process uses, in bytes. */
   readonly memory: () => number;
-  /** Collects garbage at once. Default: does nothing. */
+  /** Forces a garbage collection. Default: does nothing. */
   readonly collect?: () => void;
   readonly limits: BrokerLimits;
   readonly delivery: DeliveryDefaults & { readonly balance: Balance };
   /** Returns the current throttles of mailboxes. Default: none. */
   readonly throttles?: (() => Throttles) | undefined;
-  /** How long an aborted handler keeps its slot in a throttle at most, in milliseconds. Default: 10 s. */
+  /** How long an aborted handler counts against a throttle at most, in milliseconds. Default: 10 s. */
   readonly abortGraceMs?: number;
   readonly retention: Retention;
   readonly graceMs: number;
-  /** Creates the links with other brokers, if there can be any, for this broker as an edge and as an owner. */
+  /**
+   * In a cluster: creates the links to other brokers, with listeners for this broker's roles as gateway and as owner.
+   */
   readonly links?: ((edge: LinkListener, owner: LinkListener) => Links) | undefined;
-  /** Under load, the time for which owners gather decisions before they write them, in milliseconds. */
+  /** The group commit window of owners under load, in milliseconds. */
   readonly tickMs: number;
-  /** From how many decisions in a record on an owner is under load. Default: that of {@link GroupCommitWindow}. */
+  /**
+   * The number of transitions per record at which an owner counts as under load. Default: see {@link
+   * GroupCommitWindow}.
+   */
   readonly tickDecisions?: number;
-  /** How often the upkeep of each shard runs, in milliseconds. The shards take turns. Default: 1000. */
+  /** The interval of each shard's retention and compaction, in milliseconds. Default: 1000. */
   readonly upkeepMs?: number;
   readonly thrift?: Partial<CompactionPolicy>;
-  /** Ids of ended tasks that a shard remembers. Default: 65,536. */
+  /** The capacity of each shard's deduplication window. Default: 65,536. */
   readonly knownIds?: number;
   /** Default: nothing is traced. */
   readonly traces?: TaskTraces | undefined;
   /** Returns the weight of a namespace when several compete for deliveries. Default: 1. */
   readonly weightOf?: (namespace: string) => number;
-  /** Called when the broker has stopped because it can't go on, for example because its log has failed. */
+  /** Called when the broker has stopped on a fatal error, for example because its log has failed. */
   readonly failed: (error: HubError) => void;
 }
 
-/** What a broker is doing. */
+/** The lifecycle phase of a broker. */
 export type Phase = 'starting' | 'ready' | 'draining' | 'stopped';
 
 /** A broker: the shards that it owns, the ingress for all shards, and the sessions of its clients. */
@@ -100,11 +105,10 @@ export class Broker {
   readonly id: string;
   readonly log: Log;
   readonly cluster: Cluster;
-  /** Knows where each mailbox lives. */
   readonly atlas: ShardMap;
   readonly shards: ShardManager;
   readonly ingress: Ingress;
-  /** The {@link ingress}, with traces if there are any. Publishers use this one. */
+  /** The {@link ingress}, wrapped with tracing if that is enabled. Publishers use this. */
   readonly intake: Intake;
   readonly sessions: SessionRegistry;
   readonly progress: ProgressFanout;
@@ -112,7 +116,7 @@ export class Broker {
   readonly relay: RelayClient;
   /** Connects the sessions of this broker with the owners of their mailboxes, here or on other brokers. */
   readonly seating: Binder;
-  /** Sends questions about tasks to the brokers that can answer them. */
+  /** Routes RPCs to the brokers that can serve them. */
   readonly router: Router;
   /** How full the shards are, here and on other brokers. */
   readonly occupancy: CapacityTracker;
@@ -131,7 +135,7 @@ export class Broker {
   private current: Phase = 'starting';
   private whenReady = (): void => {};
   private joined = false;
-  /** Brokers to which this one wants a link as the edge. */
+  /** The brokers to which this one keeps a link as a gateway. */
   private linked: ReadonlySet<string> = new Set();
   private paused = false;
   private readonly watchers: ((phase: Phase) => void)[] = [];
@@ -203,7 +207,7 @@ export class Broker {
           strangersUntil: () => (this.current === 'starting' ? Infinity : this.sessions.strangersUntil),
           logger: options.logger.child({ shard }),
           forward: (destination, source, parcels, done) => {
-            // A shard always accepts its own parcels, because its log can't be cut before they are forwarded.
+            // A shard always accepts its own messages, because its log can't be truncated until they are forwarded.
             const full = destination === source ? undefined : this.occupancy.overflowing(destination, source);
             if (full) clock.soon(() => done(full));
             else this.ingress.forward(destination, source, parcels, done);
@@ -242,7 +246,7 @@ export class Broker {
         const { session: id } = session;
         this.sessions.forget(session);
         session.replaced(by);
-        // The session may have ended at that broker before it could say so here. Its leases must not stay for ever.
+        // The session may have ended at the other broker before that broker reported it here. Let its leases expire.
         if (!this.sessions.get(id) && this.owners.some(({ holders }) => holders.heldBy(id).length > 0))
           this.sessions.lose(id);
       },
@@ -271,7 +275,7 @@ export class Broker {
     return this.shards.owners;
   }
 
-  /** Number of open links with other brokers, as the edge and as the owner. */
+  /** Number of open links to other brokers, in both roles. */
   get openLinks(): number {
     return this.links?.open ?? 0;
   }
@@ -302,7 +306,7 @@ export class Broker {
         },
         layoutChanged: () => this.layout.review(),
         claimChanged: (shard) => {
-          // This stops an owner here that was replaced, so the relay knows its leases when it reports to the new one.
+          // Stop a replaced local owner first, so that the relay has its leases when it reports to the new owner.
           shards.outranked(shard);
           this.relay.claimChanged(shard);
         },
@@ -325,12 +329,14 @@ export class Broker {
   private layoutChanged(): void {
     this.shards.review();
     for (const session of this.sessions.values()) session.rebind();
-    // The others do this when they begin to deliver.
+    // The other owners scan when they start delivering.
     for (const owner of this.owners) if (owner.informed) owner.mover.review();
     this.settleIn();
   }
 
-  /** Becomes ready when it has joined, knows the layout, and serves all shards that are assigned to it. */
+  /**
+   * Becomes ready once the broker has joined, has the current layout, and serves all shards that are assigned to it.
+   */
   private settleIn(): void {
     if (this.current !== 'starting' || !this.joined || !this.layout.current || this.shards.coming > 0) return;
     this.enter('ready');
@@ -350,7 +356,7 @@ export class Broker {
     this.barrier.live((id) => others.has(id));
   }
 
-  /** Connects a new owner with all sessions, those of other brokers included, before it delivers. */
+  /** Connects a new owner with all sessions, including those of other brokers, before it delivers. */
   private served(owner: Owner): void {
     this.upkeeps.add(owner);
     this.seating.served(owner);
@@ -367,8 +373,8 @@ export class Broker {
   }
 
   /**
-   * Cancels a task, whoever owns its mailbox. `done` is called when the decision is as durable as the log, or with the
-   * error that prevented it.
+   * Cancels a task, whichever broker owns its mailbox. `done` is called when the cancellation is committed, or with an
+   * error.
    */
   cancel(mailbox: string, id: string, reason: string, done: Done<CancelOutcome>): void {
     this.cancellations.cancel(mailbox, id, reason, done);
@@ -388,8 +394,8 @@ export class Broker {
     this.cluster.drain(false);
     this.paused = false;
     for (const owner of this.owners) owner.dispatcher.pause(false);
-    // Clients that were told to finish first publish nothing more on their connections.
-    for (const session of this.sessions.values()) session.goAway('this broker stays', 0, false, '');
+    // Clients that were told to drain no longer publish on their connections, so make them reconnect.
+    for (const session of this.sessions.values()) session.goAway('the drain was cancelled', 0, false, '');
   }
 
   /** Tries again to deliver waiting tasks, after something outside the shards has changed. */
@@ -398,8 +404,8 @@ export class Broker {
   }
 
   /**
-   * Drains, and asks all sessions to leave within `deadlineMs`. Other brokers take over the shards. If there is none
-   * that can, nothing is delivered any more.
+   * Drains, and asks all sessions to leave within `deadlineMs`. Other brokers take over the shards. If no broker can,
+   * deliveries stop.
    */
   evacuate(reason: string, deadlineMs: number): void {
     this.drain();
@@ -419,7 +425,7 @@ export class Broker {
     return this.cluster.heardSince() === Infinity;
   }
 
-  /** Whether the log of a shard does not answer, for example because NATS has no quorum. */
+  /** Whether the log of a shard is unavailable, for example because NATS has no quorum. */
   stalled(shard: number): boolean {
     return this.log.replication?.(shard).available === false;
   }
@@ -434,7 +440,7 @@ export class Broker {
     return this.current === 'draining' && this.heirs().length > 0 ? this.owners.length : 0;
   }
 
-  /** Brokers that may take over its shards: those of the same pool. */
+  /** The brokers that may take over this broker's shards: those of the same pool. */
   private heirs(): readonly Member[] {
     const pool = this.cluster.members().find(({ id }) => id === this.id)?.pool;
     return this.others().filter((other) => pool === undefined || other.pool === pool);
@@ -464,7 +470,7 @@ export class Broker {
     return this.ingress.waitingBytes === 0 && this.owners.every((owner) => owner.journal.idle);
   }
 
-  /** Stops at once. What was acknowledged is in the log; everything else is lost. */
+  /** Stops at once. Acknowledged data is in the log; everything else is lost. */
   stop(): void {
     if (this.current === 'stopped') return;
     this.enter('stopped');
@@ -482,7 +488,7 @@ export class Broker {
     return this.atlas.shardOf(mailbox);
   }
 
-  /** The mailbox that holds the task with this id: `mailbox`, or a part of it if it is split. */
+  /** The mailbox that holds the task with this id: `mailbox`, or one of its partitions. */
   mailboxOf(mailbox: string, id: string): string {
     if (this.atlas.isPlain) return mailbox;
     const hash = new Uint32Array(4);

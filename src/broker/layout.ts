@@ -16,11 +16,11 @@ export interface LayoutFollowerOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** The log has more shards now, or the atlas has changed. */
+  /** Called when the log has more shards, or the shard map has changed. */
   readonly changed: () => void;
 }
 
-/** Follows the layout of the cluster. It opens the logs of new pools first, and only then lets mailboxes live there. */
+/** Follows the layout of the cluster. Opens the logs of new pools before it maps mailboxes to them. */
 export class LayoutFollower {
   private readonly options: LayoutFollowerOptions;
   private opening = false;
@@ -64,11 +64,14 @@ export class LayoutFollower {
       if (this.stopped) return;
       if (!error) {
         this.failures = 0;
-        logger.info({ pool: pool.name, shards: pool.shards }, 'the logs of a pool are open');
+        logger.info({ pool: pool.name, shards: pool.shards }, 'opened the logs of a pool');
         return this.review();
       }
       const message = { pool: pool.name, error: error.message };
-      logger.warn(message, 'the logs of a pool are not open yet: nothing reaches its mailboxes from here');
+      logger.warn(
+        message,
+        'could not open the logs of a pool; its mailboxes are unreachable from this broker',
+      );
       this.timer = clock.after(backoff(++this.failures, RETRY, random.float()), () => {
         this.timer = undefined;
         this.review();

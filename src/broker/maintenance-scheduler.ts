@@ -14,21 +14,21 @@ export interface UpkeepsOptions {
   readonly shards: ShardManager;
   readonly retention: Retention;
   readonly thrift: Partial<CompactionPolicy> | undefined;
-  /** How often each shard has its turn, in milliseconds. */
+  /** The maintenance interval of each shard, in milliseconds. */
   readonly everyMs: number;
-  /** Called at every turn. */
+  /** Called at every step. */
   readonly turned: () => void;
 }
 
 /**
- * Runs the upkeep of all shards that are served here, one at a time so that turns are short, and watches how full logs
- * are.
+ * Runs retention and compaction for the local shards, one shard per step so that steps are short, and monitors how full
+ * their logs are.
  */
 export class MaintenanceScheduler {
   private readonly options: UpkeepsOptions;
   private readonly upkeeps = new Map<Owner, Compactor>();
   private readonly buffers: ByteWriter[] = [];
-  /** Shards whose tasks have had to wait for room. */
+  /** Shards whose deliveries have been blocked by a full log. */
   private readonly starving = new Set<number>();
   private timer: Timer | undefined;
   private stopped = false;
@@ -38,18 +38,17 @@ export class MaintenanceScheduler {
     this.options = options;
   }
 
-  /** Starts the upkeep of a shard. */
+  /** Starts maintaining a shard. */
   add(owner: Owner): void {
     const { log, clock, retention, thrift } = this.options;
     this.upkeeps.set(owner, new Compactor(owner, log, clock, retention, thrift, this.buffers));
   }
 
-  /** Ends the upkeep of a shard, because another broker has it now. */
+  /** Stops maintaining a shard. */
   remove(owner: Owner): void {
     this.upkeeps.delete(owner);
   }
 
-  /** Starts the rounds. */
   start(): void {
     if (this.stopped) return;
     const { clock, shards, everyMs } = this.options;
@@ -63,16 +62,15 @@ export class MaintenanceScheduler {
     });
   }
 
-  /** Ends the rounds. */
   stop(): void {
     this.stopped = true;
     this.timer?.cancel();
   }
 
   /**
-   * Whether no tasks of the shard are delivered, so that room can be made first. This is so in the second half of the
-   * log's last quarter, but only if what is settled already makes enough room. If the tasks themselves take too much,
-   * waiting would not help. Deliveries go on when there is room.
+   * Whether the shard must stop delivering tasks until compaction has freed space. That is the case when less than half
+   * of the log's reserve is free, but only if compaction can free enough. If live tasks take the space, waiting would
+   * not help.
    */
   starved(shard: number): boolean {
     const { log } = this.options;
@@ -88,7 +86,7 @@ export class MaintenanceScheduler {
     return true;
   }
 
-  /** Shortens logs at once that are filling up, and lets shards deliver again when there is room. */
+  /** Compacts logs that are filling up at once, and resumes deliveries when there is room again. */
   private watchRoom(): void {
     for (const [owner, upkeep] of this.upkeeps) {
       const { taken, limit } = this.options.log.fill(owner.shard);

@@ -5,13 +5,13 @@ import type { Clock, Random } from '../std/clock.ts';
 import type { Broker } from './broker.ts';
 import type { LocalSession } from './sessions/registry.ts';
 
-/** The share of the sessions to be moved that is asked at a time, so that they don't all reconnect at once. */
+/** The share of the movable sessions that is redirected at a time, so that they don't all reconnect at once. */
 const SHARE = 0.1;
-/** How long a session is left alone after it was asked, in milliseconds, wherever it is by then. */
+/** The minimum time between two redirects of a session, in milliseconds. */
 const REST_MS = 30_000;
-/** How long a new session is left alone, in milliseconds. */
+/** The minimum age of a session before it is redirected, in milliseconds. */
 const SETTLED_MS = 2_000;
-/** This many tasks between two looks count as much as an attachment for where a session belongs. */
+/** This many tasks between two runs give a session as much affinity to a broker as one attachment. */
 const TASKS = 1000;
 const REASON = 'another broker serves this session better';
 
@@ -24,8 +24,8 @@ export interface HelmOptions {
 }
 
 /**
- * Sends sessions to the brokers that serve them best: the owner of most of what they are attached to and publish to, or
- * one that has less to do. This only affects speed, because everything works through any broker.
+ * Redirects sessions to the broker that serves them best: the owner of most of the mailboxes that they use, or a less
+ * loaded one. This affects only performance, because everything works through any broker.
  */
 export class SessionBalancer {
   private readonly options: HelmOptions;
@@ -35,7 +35,7 @@ export class SessionBalancer {
     this.options = options;
   }
 
-  /** Checks whether sessions should be elsewhere, and asks some of them to go. */
+  /** Redirects some of the sessions that another broker would serve better. Call periodically. */
   look(): void {
     const { broker, clock, mode } = this.options;
     if (mode === 'stay' || broker.phase !== 'ready') return;
@@ -53,7 +53,9 @@ export class SessionBalancer {
     this.level(homeless, addresses);
   }
 
-  /** Asks sessions to go whose home is elsewhere. Returns those that have no home. */
+  /**
+   * Redirects sessions that have a stronger affinity to another broker. Returns the sessions with no affinity at all.
+   */
   private sendHome(
     sessions: readonly LocalSession[],
     addresses: ReadonlyMap<string, string>,
@@ -70,7 +72,7 @@ export class SessionBalancer {
     return homeless;
   }
 
-  /** Asks some sessions to go to a broker that has less to do. */
+  /** Redirects some sessions to a less loaded broker. */
   private level(sessions: readonly LocalSession[], addresses: ReadonlyMap<string, string>): void {
     const { broker, random, mode } = this.options;
     const others = broker.others().filter(({ id }) => addresses.has(id));
@@ -93,7 +95,7 @@ export class SessionBalancer {
     return { id, loadScore: vitals?.loadScore ?? 0, sessions };
   }
 
-  /** How much ties the session to each broker: its attachments, and the tasks that it has sent and received lately. */
+  /** The session's affinity to each broker, from its attachments and its recent traffic. */
   private tiesOf(session: LocalSession): Map<string, number> {
     const { cluster } = this.options.broker;
     const ties = new Map<string, number>();

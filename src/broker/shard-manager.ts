@@ -4,7 +4,7 @@ import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Owner } from './owner/owner.ts';
 
-/** When a shard was lost that is still assigned to this broker, it is taken again after this time, in milliseconds. */
+/** The delay before a fenced shard that is still assigned to this broker is acquired again, in milliseconds. */
 const AGAIN_MS = 500;
 
 /** Options of {@link ShardManager}. */
@@ -13,29 +13,29 @@ export interface ShardsOptions {
   readonly clock: Clock;
   /** The number of shards, which may grow. */
   readonly count: () => number;
-  /** Creates an owner that does not run yet. If it ends by itself, it must call {@link ShardManager.lost}. */
+  /** Creates an owner without starting it. If the owner stops by itself, it must call {@link ShardManager.lost}. */
   readonly make: (shard: number) => Owner;
-  /** The owner serves from now on. It delivers when it is told to. */
+  /** Called when the owner starts serving. It does not deliver before `Owner.deliver`. */
   readonly served: (owner: Owner) => void;
-  /** An owner that has served has stopped. */
+  /** Called when an owner that was serving has stopped. */
   readonly left: (owner: Owner) => void;
-  /** An owner can't go on, and neither could another one here. */
+  /** Called on an error that a new owner on this broker would have too. */
   readonly failed: (error: HubError) => void;
 }
 
 interface Holding {
   readonly owner: Owner;
-  /** The request to the cluster for this shard, while it is open. */
+  /** The pending request to the cluster for this shard. */
   request: { cancel(): void } | undefined;
   served: boolean;
 }
 
 /**
- * The shards of this broker. Takes those that the cluster assigns to it, and releases those that another broker is
- * ready to take.
+ * The shards of this broker. Acquires those that the cluster assigns to it, and releases those that another broker is
+ * ready to take over.
  *
- * Before it takes a shard, it follows the shard's log while the former owner still serves. So nobody serves the shard
- * only for the time of two appends.
+ * Before it acquires a shard, it follows the shard's log while the former owner still serves. So the shard is
+ * unavailable only for the time of two appends.
  */
 export class ShardManager {
   /** The owners that serve, ordered by shard. */
@@ -64,7 +64,7 @@ export class ShardManager {
     return this.holdings[shard]?.owner;
   }
 
-  /** Whether the owner here is writing its last decisions. It still has all leases, but answers nobody. */
+  /** Whether the local owner is flushing its last transitions. It still has all leases, but serves no requests. */
   isLeaving(shard: number): boolean {
     const holding = this.holdings[shard];
     return holding?.served === true && !holding.owner.serving;
@@ -80,7 +80,7 @@ export class ShardManager {
     return count;
   }
 
-  /** Takes the shards that are assigned to this broker now, and stops taking others. */
+  /** Acquires the shards that are assigned to this broker, and cancels the acquisition of others. */
   review(): void {
     if (this.stopped) return;
     const { cluster } = this.options;
@@ -100,7 +100,7 @@ export class ShardManager {
     this.list();
   }
 
-  /** Stops the owner here if another broker serves the shard in a later epoch. The log would refuse it anyway. */
+  /** Stops the local owner if another broker serves the shard in a later epoch. The log would fence it anyway. */
   outranked(shard: number): void {
     const claim = this.options.cluster.claim(shard);
     const owner = this.owner(shard);
@@ -108,13 +108,13 @@ export class ShardManager {
     owner.stop(new HubError('aborted', `shard ${shard} is served by ${claim.broker} now`));
   }
 
-  /** Call this when an owner has ended by itself. */
+  /** Call when an owner has stopped by itself. */
   lost(owner: Owner, error: HubError): void {
     const { clock, failed } = this.options;
     const fenced = error.code === 'aborted';
     this.drop(owner);
     if (!fenced) failed(error);
-    // If the shard is still assigned to this broker, it was lost by mistake, here or elsewhere, and is taken again.
+    // If the shard is still assigned to this broker, it was fenced by mistake, and is acquired again.
     else clock.after(AGAIN_MS, () => this.review());
   }
 

@@ -198,7 +198,7 @@ describe('dead letters', () => {
     const error = await failure(broker.call(method.replayDeadLetters, { mailbox: 'dead:worker' }));
     expect(error).toMatchObject({
       code: 3,
-      details: 'mailbox: name the mailbox they came from, without "dead:"',
+      details: 'mailbox: name the original mailbox, without "dead:"',
     });
     expect((await failure(broker.call(method.replayDeadLetters, {}))).code).toBe(3);
     expect((await failure(broker.call(method.purgeMailbox, {}))).code).toBe(3);

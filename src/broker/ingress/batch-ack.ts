@@ -6,25 +6,25 @@ export interface Refused {
   readonly error: HubError;
 }
 
-/** Collects the outcomes of a batch whose items go different ways, and tells when all have arrived. */
+/** Collects the outcomes of a batch whose items complete independently, and calls back when all have completed. */
 export class BatchAck {
   readonly refused: Refused[] = [];
   private left: number;
   private readonly settled: (ticket: BatchAck) => void;
 
-  /** `settled` is called once, when there are `count` outcomes; at once if `count` is 0. */
+  /** `settled` is called once, after `count` outcomes; synchronously if `count` is 0. */
   constructor(count: number, settled: (ticket: BatchAck) => void) {
     this.left = count;
     this.settled = settled;
     if (count === 0) settled(this);
   }
 
-  /** Makes the ticket wait for one more call of {@link done}. */
+  /** Waits for one more call of {@link done}. */
   expectOneMore(): void {
     this.left++;
   }
 
-  /** Reports that this many items are as durable as the log. */
+  /** Reports that `count` items are committed. */
   done(count: number): void {
     this.left -= count;
     if (this.left === 0) this.settled(this);

@@ -8,16 +8,16 @@ import type { MemoryWatermark } from './memory-watermark.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ShardManager } from '../shard-manager.ts';
 
-/** No task is accepted while less than this share of a log's room is left. */
+/** The share of a log's capacity that is reserved: tasks are refused when less than this is free. */
 export const FULL_SHARE = 0.25;
 
-/** Results from other shards have to wait when a log is this many times as large as its limit. */
+/** Results from other shards must wait when a log is this many times as large as its limit. */
 const OVERFLOW = 2;
 
-/** Maximum number of full mailboxes that other brokers are told about. */
+/** Maximum number of full mailboxes in a load report. */
 const FULL_TOLD = 1000;
 
-/** Maximum number of shards and namespaces for which other brokers are told how many agents a broadcast reaches. */
+/** Maximum number of broadcast recipient counts, by shard and namespace, in a load report. */
 const RECIPIENTS_TOLD = 10_000;
 
 /** Limits on mailboxes. Errors name the configuration key of the limit that was reached. */
@@ -38,8 +38,8 @@ export interface OccupancyOptions {
 }
 
 /**
- * Knows how full logs and mailboxes are, and how many agents a broadcast reaches. For shards that are served here, this
- * is exact. For others, it is what their brokers reported last, at most half a second ago.
+ * Tracks how full logs and mailboxes are, and how many agents a broadcast reaches. The values are exact for local
+ * shards. For other shards they come from the owner's last load report, which is at most half a second old.
  */
 export class CapacityTracker {
   private readonly options: OccupancyOptions;
@@ -49,8 +49,8 @@ export class CapacityTracker {
   }
 
   /**
-   * The error if the log of the shard has no room for tasks; `waiting` bytes are already on their way to it. The last
-   * quarter is reserved for decisions and results, because settling tasks makes a log grow before it can shrink.
+   * The error if the log of the shard has no room for tasks, given that `waiting` bytes are already being appended. The
+   * last quarter is reserved for transitions and results, because settling tasks grows a log before it can shrink.
    */
   crammed(shard: number, waiting: number): HubError | undefined {
     const { log, shards } = this.options;
@@ -59,21 +59,21 @@ export class CapacityTracker {
       return shards.owner(shard) ? undefined : this.fullElsewhere(shard, '');
     return limitReached(
       this.bound,
-      'the log has room left only for settling what is in it; add workers, free its disk, or raise its limit',
+      'the log is full except for the space that is reserved for settlements; add workers, free its disk, or raise its limit',
       1000,
     );
   }
 
   /**
-   * The error if the log accepts no results from the shard `source`. They may exceed the limit, but not without end,
-   * because nobody may want them. Beyond that, only a log that is at least as full can still get rid of its own. So
-   * logs never wait for each other in a circle.
+   * The error if the log accepts no results from the shard `source`. Results may exceed the log's limit, but only by a
+   * bounded amount, because they may never be read. Beyond that, only a source that is at least as full may still
+   * forward its results, so logs never deadlock waiting for each other.
    */
   overflowing(shard: number, source: number): HubError | undefined {
     const { log } = this.options;
     const { taken, limit } = log.fill(shard);
     if (taken <= limit * OVERFLOW || log.fill(source).taken >= taken) return undefined;
-    return limitReached(this.bound, 'the log takes no more results');
+    return limitReached(this.bound, 'the log is too full to accept results');
   }
 
   /** The error if the mailbox has reached a limit. */
@@ -111,7 +111,7 @@ export class CapacityTracker {
     return undefined;
   }
 
-  /** Number of agents' mailboxes of the namespace that have an attachment in the shard. */
+  /** Number of agents of the namespace that have an attachment in the shard. */
   recipients(shard: number, namespace: string): number {
     const { shards, cluster } = this.options;
     const owner = shards.owner(shard);
@@ -122,7 +122,7 @@ export class CapacityTracker {
     return vitals?.recipientsOf?.find(([of, whose]) => of === shard && whose === namespace)?.[2] ?? 0;
   }
 
-  /** What other brokers need to know to accept tasks for the shards of this one. */
+  /** The part of the load report that other brokers need to accept tasks for this broker's shards. */
   vitals(): Pick<LoadReport, 'full' | 'recipients' | 'recipientsOf'> {
     const full: (readonly [number, string, string])[] = [];
     const counts: (readonly [number, number])[] = [];
@@ -160,6 +160,6 @@ export class CapacityTracker {
     const full = claim && cluster.vitals(claim.broker)?.full;
     const met = full?.find(([of, name]) => of === shard && name === mailbox);
     const what = mailbox === '' ? 'the owner of its shard' : `the mailbox ${mailbox}`;
-    return met && limitReached(met[2], `${what} takes no more; add workers`, 1000);
+    return met && limitReached(met[2], `${what} is full; add workers`, 1000);
   }
 }

@@ -34,14 +34,14 @@ const DEAD = deadMailbox('');
 const REPLY = replyMailbox('');
 const SESSION = /^([0-9a-f]{16})?$/;
 
-/** What the log gets for something from another cluster. */
+/** The log entry for a task, dead letter or result that is imported from another cluster. */
 export interface ImportedEntry {
   readonly mailbox: string;
   readonly type: string;
   readonly entry: Uint8Array;
 }
 
-/** The task, dead letter or result in this slot, as it is sent to another cluster. `generation` is that of its log. */
+/** Exports the task, dead letter or result in this slot for another cluster. `generation` is that of its log. */
 export function exportTask(state: ShardState, slot: number, generation: string): ImportedTask {
   const { tasks, batches, mailboxes, deaths } = state;
   const record = batches.bytes(tasks.batch[slot]!);
@@ -69,7 +69,7 @@ export function exportTask(state: ShardState, slot: number, generation: string):
   });
 }
 
-/** Converts what comes from another cluster into entries for the log of this one. */
+/** Validates exported tasks and converts them into entries for this cluster's log. */
 export class TaskImporter {
   private readonly key: IdKey;
   private readonly atlas: ShardMap;
@@ -82,13 +82,13 @@ export class TaskImporter {
     this.scan = new TaskScan(key, new TextCache(1024), true);
   }
 
-  /** @throws HubError `invalid` for what no broker can have {@link exportTask} */
+  /** @throws HubError `invalid` for input that {@link exportTask} can't have produced */
   unpack(task: ImportedTask): ImportedEntry {
     const { content, mailbox, sessionId } = task;
     checkQualified(mailbox, 'mailbox');
     const namespace = namespaceOf(mailbox);
     if (namespace !== DEFAULT_NAMESPACE && !isNamespace(namespace))
-      throw bad('mailbox', 'must say a namespace, or none');
+      throw bad('mailbox', 'must have a valid namespace, or none');
     checkTime(task.acceptedAtMs, 'accepted_at_ms');
     checkTime(task.notBeforeMs, 'not_before_ms');
     checkTime(task.deadlineMs, 'deadline_ms');
@@ -98,7 +98,7 @@ export class TaskImporter {
     if (content.case === 'task') return this.task(task, content.value);
     if (content.case === 'result')
       return task.deadReason === '' ? this.result(task, content.value) : this.kept(task, content.value);
-    throw bad('task', 'must not be missing');
+    throw bad('task', 'is required');
   }
 
   private task(task: ImportedTask, body: Uint8Array): ImportedEntry {
@@ -108,7 +108,7 @@ export class TaskImporter {
     if (scan.idStart === scan.idEnd) throw bad('task.id', 'must not be empty');
     const namespace = namespaceOf(task.mailbox);
     if (!isIn(namespace, scan.mailbox) || (scan.requester !== '' && !isIn(namespace, scan.requester)))
-      throw bad('task', 'must name nobody of another namespace than its mailbox');
+      throw bad('task', 'must not name agents outside the namespace of its mailbox');
     const isCopy = isBroadcast(scan.mailbox);
     const named = isCopy ? task.mailbox : scan.mailbox;
     if (isBroadcast(named) || named.startsWith(DEAD) || named.startsWith(REPLY))
@@ -129,7 +129,7 @@ export class TaskImporter {
 
   private result(task: ImportedTask, body: Uint8Array): ImportedEntry {
     const { mailbox, resultId } = task;
-    if (!mailbox.startsWith(REPLY)) throw bad('mailbox', 'must be one of results');
+    if (!mailbox.startsWith(REPLY)) throw bad('mailbox', 'must be a reply mailbox');
     if (resultId === '') throw bad('result_id', 'must not be empty');
     const hash = new Uint32Array(4);
     const name = Buffer.from(resultId);
@@ -138,7 +138,7 @@ export class TaskImporter {
     return { mailbox, type: readResult(body).type, entry };
   }
 
-  /** A result in the place of its task. */
+  /** Converts a kept result. */
   private kept(task: ImportedTask, body: Uint8Array): ImportedEntry {
     const { to, taskId, type } = readResult(body);
     checkAddress(bareName(to), 'result.to');
@@ -167,7 +167,7 @@ function entryOf(
     flags: head.flags | (deadline > 0 ? Flag.deadline : 0),
     priority: head.priority,
     attempts: task.attempts,
-    // Leases of the other cluster are worth nothing here.
+    // Leases from the other cluster are not valid here.
     deliveries: 0,
     accepted: Number(task.acceptedAtMs),
     notBefore: Number(task.notBeforeMs),
@@ -196,7 +196,7 @@ function readResult(body: Uint8Array): Result {
   try {
     result = fromBinary(ResultSchema, body);
   } catch (cause) {
-    throw new HubError('invalid', 'result: is no agenthub.v1.Result', { field: 'result', cause });
+    throw new HubError('invalid', 'result: is not a valid agenthub.v1.Result', { field: 'result', cause });
   }
   if (result.type !== '') checkName(result.type, 'result.type');
   return result;

@@ -4,11 +4,11 @@ import { limitReached } from '../../std/errors.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Owner } from '../owner/owner.ts';
 
-/** Time between two checks of the memory, in milliseconds. A flood of tasks can fill 100 MB per second. */
+/** The interval of memory checks, in milliseconds. A flood of tasks can fill 100 MB per second. */
 const LOOK_MS = 100;
-/** Time between two garbage collections while the mark is exceeded, in milliseconds. */
+/** The interval of forced garbage collections while the watermark is exceeded, in milliseconds. */
 const COLLECT_MS = 5000;
-/** Memory that a queued task takes beside its record, in bytes. */
+/** The memory that a queued task takes in addition to its record, in bytes. */
 const TASK_BYTES = 200;
 
 /** Options of {@link MemoryWatermark}. */
@@ -18,17 +18,17 @@ export interface MemoryMarkOptions {
   readonly owners: () => readonly Owner[];
   /** Returns how much memory the process uses, including garbage, in bytes. */
   readonly memory: () => number;
-  /** Collects garbage at once. */
+  /** Forces a garbage collection. */
   readonly collect: () => void;
   /** `limits.memoryHighWaterBytes` */
   readonly mark: number;
 }
 
 /**
- * The amount of memory above which a broker accepts no more tasks.
+ * The memory high-water mark, above which a broker refuses tasks.
  *
- * It includes a reserve for the case that another broker dies. As all brokers hold about the same, each survivor would
- * get its share of as much as this one holds. Without the reserve, full brokers would fail one after the other.
+ * Usage includes a reserve for the failure of another broker. All brokers hold about the same amount, so each survivor
+ * would inherit its share of what this one holds. Without the reserve, full brokers would fail one after the other.
  */
 export class MemoryWatermark {
   /** Bytes in use, plus the reserve. */
@@ -42,7 +42,7 @@ export class MemoryWatermark {
     this.needed = options.memory();
   }
 
-  /** Checks the memory, if it is time. */
+  /** Samples the memory usage, at most once per {@link CHECK_MS}. */
   look(): void {
     const { clock, memory, collect } = this.options;
     const now = clock.now();
@@ -55,7 +55,7 @@ export class MemoryWatermark {
     collect();
   }
 
-  /** The error if no tasks are accepted now. */
+  /** The error if the watermark is exceeded. */
   exceeded(): HubError | undefined {
     const { mark } = this.options;
     if (this.needed <= mark) return undefined;

@@ -17,7 +17,7 @@ import {
 import type { CallMetadata, Ingress, PublishContext } from './ingress.ts';
 import { BatchAck } from './batch-ack.ts';
 
-/** Where tasks are published: an {@link Ingress}, or one with traces. */
+/** Where tasks are published: an {@link Ingress}, with or without tracing. */
 export type Intake = Pick<Ingress, 'publish'>;
 
 /** A delivery of a task to a worker. */
@@ -34,27 +34,27 @@ export interface TaskTracesOptions {
   readonly clock: Clock;
   /** The id of this broker. */
   readonly broker: string;
-  /** For how many task types spans have their own names. */
+  /** How many task types get span names of their own. */
   readonly taskTypes: number;
   /** The maximum size of a task, in bytes. No headers are added to a task that would exceed it. */
   readonly taskBytes: number;
 }
 
-/** The maximum size of the headers that name a span, in bytes. */
+/** The maximum size of the trace context headers, in bytes. */
 const CONTEXT_BYTES = 1024;
 /**
- * The headers for a task whose trace is not kept, so that its worker does not keep it either. They name a span that
+ * The headers for a task that is not sampled, so that its worker does not sample it either. They refer to a span that
  * does not exist, the same for all tasks.
  */
 const NOT_KEPT = headersOf({ traceId: 'f'.repeat(32), spanId: 'f'.repeat(16), sampled: false, state: '' });
 
 /**
- * Creates the spans of a broker. Each task in a kept trace has two: its acceptance, until the log has it, and its
- * delivery, from then until a worker was chosen, which may happen at another broker.
+ * Creates the spans of a broker. Each sampled task has two: its acceptance, until it is committed, and its delivery,
+ * from then until a worker is chosen, possibly on another broker.
  *
- * Publishers name the parent span in the headers of a task or, for single calls, in the gRPC metadata. If a task has no
- * such headers, the acceptance is the publish span, and its name is added to the headers, so that the worker can
- * continue the trace.
+ * Publishers pass the parent span in the headers of a task or, for unary calls, in the gRPC metadata. If a task has no
+ * trace context headers, the acceptance is the publish span, and its context is added to the headers so that the worker
+ * can continue the trace.
  */
 export class TaskTraces {
   private readonly options: TaskTracesOptions;
@@ -67,12 +67,12 @@ export class TaskTraces {
     this.names = new SpanNames(options.taskTypes);
   }
 
-  /** Adds traces to an ingress. */
+  /** Wraps an ingress with tracing. */
   over(ingress: Intake): Intake {
     return { publish: (bytes, tasks, publication) => this.publish(ingress, bytes, tasks, publication) };
   }
 
-  /** A task was delivered to a worker. It is in `bytes[start, end)`. */
+  /** Records the delivery span of the task in `bytes[start, end)`. */
   delivered(bytes: Uint8Array, start: number, end: number, handOut: HandOut): void {
     if (!mayBeKept(bytes, start, end)) return;
     const { spans, clock, broker } = this.options;
@@ -100,7 +100,7 @@ export class TaskTraces {
 
   private publish(ingress: Intake, bytes: Uint8Array, tasks: Ranges, publication: PublishContext): void {
     const { spans, clock, taskBytes } = this.options;
-    // `tasks` is empty again when the outcomes come.
+    // The caller has reused `tasks` by the time the outcomes arrive.
     const { count } = tasks;
     const caller = publication.carried && callerOf(publication.carried);
     const named =
@@ -137,8 +137,8 @@ export class TaskTraces {
   }
 
   /**
-   * Starts the span of an acceptance. Also returns whether the task already names one. `undefined` if the task can't be
-   * read.
+   * Starts the acceptance span, and returns whether the task already has a trace context. Returns `undefined` if the
+   * task is malformed.
    */
   private begin(
     bytes: Uint8Array,
@@ -151,7 +151,7 @@ export class TaskTraces {
     try {
       task = this.reader.read(bytes, start, end);
     } catch {
-      // The ingress will report what is wrong with it.
+      // The ingress reports the error.
       return undefined;
     }
     const named = task.context !== undefined;

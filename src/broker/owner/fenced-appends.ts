@@ -20,21 +20,21 @@ export interface FencedAppendsOptions {
   readonly metrics?: Metrics;
   readonly shard: number;
   /**
-   * Called when another owner has written since (`aborted`), or when the log will never accept the record. Nothing more
-   * is appended then.
+   * Called when another owner has written since (`aborted`), or when the log has refused the record permanently.
+   * Nothing is appended after that.
    */
   readonly fenced: (error: HubError) => void;
 }
 
 /**
- * Appends the records of an owner to its shard's log, one at a time, and repeats each until the log accepts it. Except
- * for the first one of an epoch, an append fails if another owner has written since. So a former owner is refused, and
- * stops.
+ * Appends the records of an owner to its shard's log, one at a time, and retries each until the log accepts it. Every
+ * append except the first of an epoch is conditional: it fails if another owner has written since. That fences a former
+ * owner.
  */
 export class FencedAppends {
   /** Sequence number of the last accepted record. */
   last = 0;
-  /** When that record was first sent. This owner was still the owner then, or later. */
+  /** When that record was first sent. The ownership was valid at that time. */
   confirmedAt = -Infinity;
   /** Whether an append is in flight. */
   inFlight = false;
@@ -51,27 +51,27 @@ export class FencedAppends {
     this.options = options;
   }
 
-  /** Appends the first record of an epoch unconditionally. `taken` is called when the log has accepted it. */
+  /** Appends the first record of an epoch unconditionally. `committed` is called when the log has accepted it. */
   begin(epoch: Epoch, record: OwnerRecordWriter, taken: () => void): void {
     this.epoch = epoch;
     this.append(record, taken, true);
   }
 
-  /** Appends a record. Its writer can be used again at once. Only one append may be in flight. */
+  /** Appends a record. Its writer can be reused at once. Only one append may be in flight. */
   append(record: OwnerRecordWriter, taken: () => void, beginsEpoch = false): void {
     const { random, clock, shard } = this.options;
     const { revision, counter } = this.epoch;
     const tag = random.uint32();
     const bytes = record.finishRecord(tag, this.epoch, clock.now(), beginsEpoch);
-    // With the tag, because two owners may begin the same epoch after the cluster has lost its latest revisions. The log
-    // would take the records of one for repetitions of the other's.
+    // The id includes the tag, because two owners may begin the same epoch after the cluster has lost its latest
+    // revisions. The log would otherwise deduplicate the records of one against those of the other.
     this.id = `o${shard}-${revision}-${counter}-${this.appended}-${tag.toString(36)}`;
     this.inFlight = true;
     this.sentAt = clock.now();
     this.send(bytes, beginsEpoch ? undefined : this.last, taken, 0);
   }
 
-  /** Stops. No callback is called any more. */
+  /** Stops, without calling any further callback. */
   close(): void {
     this.closed = true;
   }
@@ -95,7 +95,10 @@ export class FencedAppends {
       if (this.closed) return;
       if (error && mayPass(error)) {
         if (attempt % REPORT_TRIES === 1)
-          logger.warn({ attempt, error: error.message }, 'decisions wait: the log does not take them');
+          logger.warn(
+            { attempt, error: error.message },
+            "the log does not accept the owner's records; retrying",
+          );
         const wait = backoff(attempt, backoffFor(error), random.float());
         clock.after(wait, () => {
           if (!this.closed) this.send(bytes, expectedOwner, taken, attempt + 1);
@@ -115,8 +118,8 @@ export class FencedAppends {
 }
 
 /**
- * Whether the log may accept the same append later: when it answers again, has room, or an operator has restored the
- * permission to write. Other errors are final, and an owner that can't write must not go on.
+ * Whether the same append may succeed later: when the log is reachable again, has room, or an operator has restored the
+ * write permission. Other errors are final, and an owner that can't write must stop.
  */
 function mayPass(error: HubError): boolean {
   return error.code === 'permission' || (error.code !== 'aborted' && retryable(error));

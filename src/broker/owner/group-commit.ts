@@ -1,11 +1,11 @@
 import type { Clock } from '../../std/clock.ts';
 
-/** With fewer decisions in a record than this, waiting would save little, and double the time for a request. */
+/** With fewer transitions per record than this, lingering would save little and double the latency of a request. */
 const MANY = 50;
 
 /**
- * The pace at which the busy owners of a broker write their decisions. They share it, so that their records leave
- * together: in one commit to the disk, or one write to NATS, and with one frame of answers for each worker.
+ * The linger time that the busy owners of a broker share, so that their records leave together: in one disk commit or
+ * one write to NATS, and with one frame of acknowledgements per worker.
  */
 export class GroupCommitWindow {
   private readonly clock: Clock;
@@ -15,8 +15,8 @@ export class GroupCommitWindow {
   private waiting: (() => void)[] = [];
 
   /**
-   * @param ms how long a tick lasts, in milliseconds.
-   * @param many from how many decisions in a record on its owner is busy.
+   * @param ms the length of a window, in milliseconds.
+   * @param busyThreshold the number of transitions per record at which an owner counts as busy.
    */
   constructor(clock: Clock, ms: number, many = MANY) {
     this.clock = clock;
@@ -24,19 +24,19 @@ export class GroupCommitWindow {
     this.many = many;
   }
 
-  /** Whether a tick has begun, and not ended. */
+  /** Whether a window is open. */
   get runs(): boolean {
     return this.waiting.length > 0 || this.clock.elapsed() < this.endsAt;
   }
 
-  /** An owner has sent a record with these many decisions. Returns whether it is busy; then a tick runs. */
+  /** Call when an owner has sent a record. Returns whether the owner is busy, and opens a window if so. */
   written(decisions: number): boolean {
     if (decisions < this.many) return false;
     if (!this.runs) this.endsAt = this.clock.elapsed() + this.ms;
     return true;
   }
 
-  /** Calls `write` at the end of the tick that runs, in one turn with all others who wait for that. */
+  /** Calls `write` at the end of the open window, in the same tick as all other waiting writers. */
   atEnd(write: () => void): void {
     if (this.waiting.push(write) > 1) return;
     this.clock.after(Math.max(0, this.endsAt - this.clock.elapsed()), () => {

@@ -7,30 +7,30 @@ import { PendingLeases } from './pending-leases.ts';
 import type { GroupCommitWindow } from './group-commit.ts';
 import { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
 
-/** When a record has reached about this size, another one is begun, in bytes. */
+/** A record is sealed once it has about this many bytes. */
 const RECORD_BYTES = 192 * 1024;
 /** Leases are written when they are this old, in milliseconds. Most tasks have ended by then. */
 const LEASE_MS = 20;
-/** Writers that are kept to be used again. */
+/** Number of writers that are kept for reuse. */
 const SPARE = 2;
 /**
- * Leases and prologues share a record with decisions only up to this size, in bytes. Logs accept 8 MiB, and each part
+ * Leases and prologues share a record with transitions only up to this size, in bytes. Logs accept 8 MiB, and each part
  * alone is smaller, see `limits.taskBytes`.
  */
 const JOINT_BYTES = 6 * 1024 * 1024;
 /** Maximum number of leases in one record. */
 const LEASES = 16_384;
-/** Maximum number of copies of broadcasts in one record. A record can name a few more. */
+/** Maximum number of broadcast copies in one record, slightly below the number of tasks that a record can index. */
 const FANNED_TASKS = 8000;
 
-/** Called when a decision is as durable as the log, or when it is known that it never will be. */
+/** Called when a transition is committed, or when it is known that it never will be. */
 export type Waiter = () => void;
 
 /** Options of {@link Journal}. */
 export interface JournalOptions extends FencedAppendsOptions {
-  /** Under load, decisions gather until its end. */
+  /** Under load, transitions are batched until the end of this window. */
   readonly tick: GroupCommitWindow;
-  /** Returns the tag of the task if the lease still holds. */
+  /** Returns the tag of the task if the pending lease is still valid. */
   readonly leaseTag: (lease: DecidedLease) => number | undefined;
   /** Returns the sequence number of the last owner record that was applied. */
   readonly applied: () => number;
@@ -39,11 +39,11 @@ export interface JournalOptions extends FencedAppendsOptions {
 interface Batch {
   readonly record: OwnerRecordWriter;
   readonly waiters: Waiter[];
-  /** Called if another owner prevents the write. */
+  /** Called instead of the waiters if the owner is fenced. */
   readonly losers: Waiter[];
 }
 
-/** Writes the decisions of an owner to its shard's log. While one record is in flight, the next one gathers. */
+/** Writes the transitions of an owner to its shard's log. While one record is in flight, the next one is filled. */
 export class Journal {
   private readonly options: JournalOptions;
   private readonly appends: FencedAppends;
@@ -55,10 +55,10 @@ export class Journal {
   private leasesInFlight: { slot: number; session: string }[] = [];
   private prologues: { write: (record: OwnerRecordWriter) => void; done: Waiter }[] = [];
   private fannedOut = 0;
-  /** About how many decisions were made since the last record was sent, and whether that one had many. */
+  /** The approximate number of transitions since the last record was sent, and whether that record had many. */
   private decisions = 0;
   private isBusy = false;
-  /** Called if the record in flight is refused. */
+  /** The `onFenced` callbacks of the record in flight. */
   private losing: readonly Waiter[] = [];
   private closed = false;
   private urgent = false;
@@ -79,18 +79,18 @@ export class Journal {
     });
   }
 
-  /** Decisions are written here. Call {@link touch} after each complete one, which may begin another record. */
+  /** The writer for transitions. Call {@link touch} after each complete transition, which may start a new record. */
   get record(): OwnerRecordWriter {
     return this.batch.record;
   }
 
-  /** Whether nothing is being written or waiting to be. */
+  /** Whether nothing is being written or waiting to be written. */
   get idle(): boolean {
     const waiting = this.sealed.length + this.leases.size + this.prologues.length + this.batch.waiters.length;
     return !this.appends.inFlight && waiting === 0 && this.batch.record.empty;
   }
 
-  /** How long the record in flight has been without an answer, in milliseconds. */
+  /** How long the record in flight has been unacknowledged, in milliseconds. */
   unanswered(now: number): number {
     return this.appends.inFlight ? now - this.appends.sentAt : 0;
   }
@@ -100,17 +100,17 @@ export class Journal {
     return this.appends.last;
   }
 
-  /** When the last accepted record was first sent. This owner was still the owner then, or later. */
+  /** When the last committed record was first sent. The ownership was valid at that time. */
   get confirmedAt(): number {
     return this.appends.confirmedAt;
   }
 
-  /** Begins an epoch: appends its first record unconditionally, and then what has been decided. */
+  /** Begins an epoch: appends its first record unconditionally, and then the pending transitions. */
   open(epoch: Epoch, done: Waiter): void {
     this.appends.begin(epoch, new OwnerRecordWriter(), () => this.taken([done]));
   }
 
-  /** Notes a lease, which is written a little later if it still holds. */
+  /** Queues a lease, which is written after {@link LEASE_MS} if it is still valid. */
   lease(slot: number, order: number, delivery: number, session: string, now: number): void {
     this.leases.push(slot, order, delivery, session, now);
     this.touchIn(LEASE_MS);
@@ -122,43 +122,40 @@ export class Journal {
     return [...inFlight.map(({ slot }) => slot), ...this.leases.slotsOf(session)];
   }
 
-  /** Makes room for this many copies of a broadcast. A record can only have so many, and so many bytes. */
+  /** Reserves room for this many broadcast copies, sealing the current record if necessary. */
   reserve(copies: number): void {
     if (this.fannedOut + copies > FANNED_TASKS || this.batch.record.length > RECORD_BYTES) this.seal();
     this.fannedOut += copies;
   }
 
-  /**
-   * Calls `waiter` when everything decided so far is as durable as the log, or `lost` if another owner has prevented
-   * that.
-   */
+  /** Calls `waiter` when all transitions so far are committed, or `lost` if the owner is fenced first. */
   after(waiter: Waiter, lost?: Waiter): void {
     this.batch.waiters.push(waiter);
     if (lost) this.batch.losers.push(lost);
     this.touch();
   }
 
-  /** Has the log confirm that nobody else is the owner, with an empty record if necessary. */
+  /** Has the log confirm the ownership, with an empty record if necessary. */
   prove(proved: Waiter): void {
     this.proving = true;
     this.after(proved);
   }
 
   /**
-   * Calls `write` when the next record begins and the state matches the log up to there. What it writes comes before
-   * all decisions in that record.
+   * Calls `write` when the next record begins and the state has caught up with the log. Its operations precede all
+   * transitions in that record.
    */
   prologue(write: (record: OwnerRecordWriter) => void, done: Waiter): void {
     this.prologues.push({ write, done });
     this.touch();
   }
 
-  /** Call this after an owner record was applied. The state may match the log now, as a {@link prologue} needs it. */
+  /** Call after an owner record was applied. A waiting {@link prologue} may be writable now. */
   caughtUp(): void {
     if (this.prologues.length > 0 && this.level) this.touch();
   }
 
-  /** Call this when a decision is complete, so that it gets written. */
+  /** Call after each complete transition, to schedule a write. */
   touch(): void {
     this.decisions++;
     if (this.batch.record.length > RECORD_BYTES) this.seal();
@@ -170,7 +167,7 @@ export class Journal {
     else this.options.clock.soon(() => this.flush());
   }
 
-  /** Whether decisions wait for more. Those of a quiet shard don't, however busy the others are. */
+  /** Whether writes wait for the group commit window. A quiet shard never waits, however busy the others are. */
   private get gathers(): boolean {
     return this.isBusy && this.options.tick.runs;
   }
@@ -181,23 +178,21 @@ export class Journal {
     this.timer = this.options.clock.after(ms, () => this.flush());
   }
 
-  /** Writes everything now, including the youngest leases. `done` is called when nothing is left. */
+  /** Flushes everything, including the newest leases. `done` is called when nothing is left. */
   writeOut(done: Waiter): void {
     this.finished = done;
     if (this.idle) this.closing();
     else this.touch();
   }
 
-  /**
-   * Closes because another owner has taken over, and tells those who want to know that their decisions are not written.
-   */
+  /** Closes because the owner was fenced, and calls the `lost` callbacks of all uncommitted transitions. */
   lose(): void {
     this.close();
     for (const lost of [this.losing, ...this.sealed.map(({ losers }) => losers), this.batch.losers].flat())
       lost();
   }
 
-  /** Stops writing. Nobody is told. */
+  /** Stops writing, without calling any callback. */
   close(): void {
     this.closed = true;
     this.appends.close();
@@ -226,7 +221,7 @@ export class Journal {
       head.lease(lease.session, lease.order, tag, lease.slot, false);
       this.leasesInFlight.push({ slot: lease.slot, session: lease.session });
     });
-    // Otherwise a timer would wake the broker, only to find that they have ended.
+    // Otherwise a timer would wake the broker only to find that these leases have ended.
     this.leases.forget((lease) => this.options.leaseTag(lease) === undefined);
     if (this.sealed.length === 0) this.seal();
     const next = this.sealed[0]?.record.length ?? 0;
@@ -252,7 +247,7 @@ export class Journal {
     this.keep(head);
   }
 
-  /** A loop, because with `map` V8 discarded the compiled {@link flush} again and again when a prologue came. */
+  /** A plain loop: with `map`, V8 deoptimized {@link flush} whenever a prologue came. */
   private writePrologues(record: OwnerRecordWriter, waiters: Waiter[]): void {
     for (const { write, done } of this.prologues.splice(0)) {
       write(record);
@@ -260,7 +255,7 @@ export class Journal {
     }
   }
 
-  /** Keeps a few writers to be used again. Not all, because a record may have been large. */
+  /** Keeps a few writers for reuse. Not all, because their buffers may be large. */
   private keep(writer: OwnerRecordWriter): void {
     if (this.spare.length < SPARE) this.spare.push(writer);
   }
@@ -277,13 +272,13 @@ export class Journal {
     else if (this.leases.size > 0) this.touchIn(Math.max(1, this.leases.oldest - this.dueUntil()));
   }
 
-  /** Leases decided up to this time are written now. That is all of them if the clock was set back, or at the end. */
+  /** Leases granted up to this time are due. All are due when flushing, or if the clock was set back. */
   private dueUntil(): number {
     const now = this.options.clock.now();
     return this.finished || this.leases.oldest > now ? Infinity : now - LEASE_MS;
   }
 
-  /** Whether something is waiting that is more urgent than leases. */
+  /** Whether anything more urgent than leases is waiting. */
   private get pressing(): boolean {
     const waiting = this.sealed.length + this.batch.waiters.length;
     const leaving = this.finished !== undefined && this.leases.size > 0;
@@ -291,19 +286,19 @@ export class Journal {
   }
 
   /**
-   * Whether the state matches the log. If not, {@link caughtUp} will write the prologues. The last record may be
-   * followed by one of a broker that began an epoch too late, which has no effect.
+   * Whether the state has caught up with the log. If not, {@link caughtUp} will write the prologues. The last record
+   * may be followed by the void epoch record of a broker that came too late.
    */
   private get level(): boolean {
     return this.options.applied() >= this.appends.last;
   }
 
-  /** The log has accepted the record in flight: tells those who waited for it, and goes on. */
+  /** Called when the log has acknowledged the record in flight. */
   private taken(waiters: readonly Waiter[]): void {
     this.losing = [];
     for (const waiter of waiters) waiter();
-    // At once, because a log that commits in groups adds this record to those that waited for the last group. Prologues
-    // must wait until the accepted record has been applied.
+    // Flush at once, so that a log with group commit adds this record to the next group. Prologues must wait until the
+    // acknowledged record has been applied.
     if (this.pressing && this.prologues.length === 0 && !this.gathers) this.flush();
     else this.touchAgain();
   }

@@ -64,7 +64,7 @@ export class OutboxWriter {
     if (!this.isWanted(slot) || tasks.flags[slot]! & Flag.once) return '';
     this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
     if (!this.echo.keeps) return '';
-    return `its result has ${bytes} bytes, but at most ${KEPT_BYTES} can be kept; store the data elsewhere and return a reference`;
+    return `its result has ${bytes} bytes, and at most ${KEPT_BYTES} can be kept; store the data elsewhere and return a reference`;
   }
 
   /**

@@ -3,10 +3,10 @@ import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { RelayedSession } from './relayed-session.ts';
 
-/** When an owner could not take a settlement, it is sent again after this time, in milliseconds. */
+/** The delay before a settlement is resent to an owner that was unavailable, in milliseconds. */
 const AGAIN_MS = 100;
 
-/** A serialized settlement in `bytes[start, end)` that no owner has answered yet. */
+/** A serialized settlement in `bytes[start, end)` that no owner has acknowledged yet. */
 export interface PendingSettlement {
   readonly relayed: RelayedSession;
   readonly shard: number;
@@ -14,7 +14,7 @@ export interface PendingSettlement {
   readonly start: number;
   readonly end: number;
   readonly done: (error: HubError | undefined) => void;
-  /** The owner that has to answer. It is not asked twice, because it would refuse the second time. */
+  /** The owner that it was sent to. It is not sent there twice, because the owner would refuse the second one. */
   asked: Settler | undefined;
 }
 
@@ -23,13 +23,13 @@ export interface Settler {
   settle(call: number, settlement: PendingSettlement): void;
 }
 
-/** Settlements that owners on other brokers have not answered yet, in the order in which they were made. */
+/** Settlements that remote owners have not acknowledged yet, in their original order. */
 export class PendingSettlements {
   private readonly clock: Clock;
   private readonly ownerOf: (shard: number) => Settler | undefined;
   private readonly pending = new ChurnMap<number, PendingSettlement>();
 
-  /** `ownerOf` returns whom to ask about a shard, if there is anybody. */
+  /** `ownerOf` returns the reachable owner of a shard, if any. */
   constructor(clock: Clock, ownerOf: (shard: number) => Settler | undefined) {
     this.clock = clock;
     this.ownerOf = ownerOf;
@@ -45,18 +45,20 @@ export class PendingSettlements {
     this.ask(call, settlement);
   }
 
-  /** The shard has an owner that was told everything about it. Sends it the settlements that it has not got yet. */
+  /**
+   * Call when the owner of the shard has received its full report. Sends it the settlements that it does not have yet.
+   */
   askFor(shard: number): void {
     for (const [call, settlement] of this.pending) if (settlement.shard === shard) this.ask(call, settlement);
   }
 
-  /** Whoever was asked about the shard will not answer any more. Its next owner will be asked. */
+  /** Call when the owner of the shard will not respond any more. Its settlements will be sent to the next owner. */
   release(shard: number): void {
     for (const settlement of this.pending.values())
       if (settlement.shard === shard) settlement.asked = undefined;
   }
 
-  /** Owners have forgotten the session, and what they were asked for it. Asks again. */
+  /** Resends the settlements of a session that the owners have forgotten. */
   askAnew(relayed: RelayedSession): void {
     for (const [call, settlement] of this.pending) {
       if (settlement.relayed !== relayed) continue;
@@ -65,7 +67,7 @@ export class PendingSettlements {
     }
   }
 
-  /** This broker serves the shard now. Removes the settlements in it, and returns them. */
+  /** Removes and returns the settlements of a shard that this broker now serves. */
   *take(shard: number): Generator<PendingSettlement> {
     for (const [call, settlement] of this.pending) {
       if (settlement.shard !== shard) continue;
@@ -74,7 +76,7 @@ export class PendingSettlements {
     }
   }
 
-  /** Drops the settlements of a session, because nobody waits for them any more. */
+  /** Drops the settlements of a session that no longer waits for them. */
   drop(relayed: RelayedSession): void {
     for (const [call, settlement] of this.pending)
       if (settlement.relayed === relayed) this.pending.delete(call);
@@ -88,7 +90,7 @@ export class PendingSettlements {
 
   refused(call: number, by: Settler, error: HubError): void {
     const settlement = this.pending.get(call);
-    // Otherwise, the next owner has been asked since.
+    // Ignore a former owner: the settlement has been sent to the next one.
     if (settlement?.asked !== by) return;
     if (error.code !== 'unavailable') return this.answered(call, error);
     settlement.asked = undefined;

@@ -19,10 +19,10 @@ import { RemoteOwner } from './remote-owner.ts';
 import type { Binding } from '../sessions/binding.ts';
 import type { LocalSession } from '../sessions/registry.ts';
 
-/** How long a suspect waits at its owner if the session has one of another broker, in milliseconds. */
+/** How long a suspect waits at its owner if the session holds a suspect from another broker, in milliseconds. */
 const SUSPECTS_MS = 5000;
 
-/** A session that will not come back. `counts`: its leases count as attempts. */
+/** A session that has ended. `isLost` means that it ended unexpectedly, so that its leases count as attempts. */
 interface Farewell {
   readonly relayed: RelayedSession;
   readonly counts: boolean;
@@ -32,20 +32,20 @@ interface Farewell {
 export interface RelayOptions {
   readonly cluster: Cluster;
   readonly shards: () => number;
-  /** Whether an owner on this broker has the shard: it serves, or is writing its last decisions. */
+  /** Whether a local owner has the shard: it is serving, or flushing its last transitions. */
   readonly serves: (shard: number) => boolean;
   readonly clock: Clock;
   readonly trials: PoisonDetector;
-  /** Called when a later incarnation of the session is known elsewhere. */
+  /** Called when another broker has a later incarnation of the session. */
   readonly replaced: (session: LocalSession, by: number) => void;
 }
 
 /**
- * Connects the sessions of this broker with owners on other brokers.
+ * The gateway side of the relay: connects the sessions of this broker with owners on other brokers.
  *
- * An owner is told everything about a shard when it takes it, and when a link to it opens: who is attached, who holds
- * what, and which settlements are not acknowledged. So it does not matter what was lost before. As long as there is no
- * owner, all this waits here.
+ * When an owner takes over a shard, or a link to it opens, it gets a full report for the shard: the attachments, the
+ * leases, and the unacknowledged settlements. So earlier message loss does not matter. While a shard has no owner, this
+ * state waits here.
  */
 export class RelayClient implements LinkListener, Hearer {
   readonly settlements: PendingSettlements;
@@ -54,7 +54,7 @@ export class RelayClient implements LinkListener, Hearer {
   private readonly byRef = new Map<number, RelayedSession>();
   /** Brokers to which a link is open. */
   private readonly owners = new Map<string, RemoteOwner>();
-  /** Sessions that ended while nobody served a shard in which they have leases, by shard and id. */
+  /** Sessions that ended while a shard in which they have leases had no owner, by shard and id. */
   private readonly farewells = new Map<number, Map<string, Farewell>>();
   private readonly arrivals = { count: 0 };
   private refs = 0;
@@ -65,7 +65,7 @@ export class RelayClient implements LinkListener, Hearer {
     this.settlements = new PendingSettlements(options.clock, (shard) => this.ownerOf(shard));
   }
 
-  // ── What sessions want ───────────────────────────────────────────────────────────────────────
+  // Requests from sessions
 
   /** Attaches at the owner of the shard, as soon as there is one. */
   attach(seat: Binding, session: LocalSession): void {
@@ -81,7 +81,7 @@ export class RelayClient implements LinkListener, Hearer {
     this.inform(session, seat.shard, (ops, ref) => ops.window(ref, seat.spec.number, seat.window));
   }
 
-  /** Stops deliveries to the session, or lets them go on. */
+  /** Pauses or resumes deliveries to the session. */
   pause(session: string, paused: boolean): void {
     const relayed = this.sessions.get(session);
     if (!relayed || relayed.paused === paused) return;
@@ -90,10 +90,7 @@ export class RelayClient implements LinkListener, Hearer {
     if (!paused) relayed.tellTaken();
   }
 
-  /**
-   * Settles a lease with a serialized settlement. `done` is called when the owner has answered, whoever that is by
-   * then.
-   */
+  /** Settles a lease with a serialized settlement. `done` is called when the current or a later owner has responded. */
   settle(
     session: LocalSession,
     shard: number,
@@ -117,26 +114,26 @@ export class RelayClient implements LinkListener, Hearer {
   }
 
   /**
-   * The client has connected, and lists what it holds in the shard. What it was given and does not list has never
+   * Call when the client has connected and reported its leases in the shard. Deliveries that it does not report never
    * reached it.
    */
   reconcile(session: LocalSession, shard: number, leases: readonly LeaseName[]): void {
     const relayed = this.relayed(session);
-    // It has come back after all, before any owner was told that it would not.
+    // The session has resumed before any owner was told of its end.
     this.farewells.get(shard)?.delete(session.session);
     for (const lease of relayed.leases.compare(shard, leases, Infinity).missed) relayed.end(lease);
     relayed.leases.claim(shard, leases);
     this.ownerOf(shard)?.reconcile(relayed, shard, this.nextCall());
   }
 
-  /** The time by which {@link compare} goes: the number of leases that have arrived so far. */
+  /** The logical clock for {@link compare}: the number of leases that have arrived so far. */
   get now(): number {
     return this.arrivals.count;
   }
 
   /**
-   * The client lists what it holds, on a connection that continues. Returns the listed leases of the shard that it does
-   * not have, and those that arrived `before` that time and are not listed, because they have never reached it.
+   * Compares the leases that a client reports on an open connection. Returns the reported leases of the shard that it
+   * does not hold, and the unreported ones that arrived `before` that logical time, which never reached it.
    */
   compare(
     session: string,
@@ -148,19 +145,19 @@ export class RelayClient implements LinkListener, Hearer {
     return held?.compare(shard, leases, before) ?? { stale: [...leases], missed: [] };
   }
 
-  /** Returns a task that has not reached the client. It is not delivered again before `afterMs`. */
+  /** Releases a task that never reached the client. It is not delivered again before `afterMs`. */
   release(session: LocalSession, lease: LeaseName, afterMs: number): void {
     const name = nameOf(lease);
     const verdict = { case: 'released', value: { afterMs } } as const;
     const released = create(SettlementSchema, { lease: leaseBytes(lease), verdict });
     const bytes = toBinary(SettlementSchema, released);
     this.settle(session, lease.shard, bytes, 0, bytes.length, (error) => {
-      // The owner does not think that this session has it either. Nobody else would ever report its end.
+      // The owner does not know the lease either, so nothing else would ever report its end.
       if (error?.code === 'precondition') this.forsake(session, name);
     });
   }
 
-  /** Removes a lease that the session does not have, and that its owner does not know either. */
+  /** Removes a lease that neither the client nor the owner knows. */
   forsake(session: LocalSession, lease: LeaseName): void {
     const relayed = this.sessions.get(session.session);
     const held = relayed?.leases.find(lease);
@@ -168,7 +165,7 @@ export class RelayClient implements LinkListener, Hearer {
     relayed!.end(lease);
   }
 
-  /** The client has connected, which makes this a later incarnation. */
+  /** Call when the client has reconnected, which raises the session's incarnation. */
   renewed(session: LocalSession): void {
     const relayed = this.sessions.get(session.session);
     if (!relayed) return;
@@ -176,8 +173,8 @@ export class RelayClient implements LinkListener, Hearer {
   }
 
   /**
-   * The session will not come back. `counts`: its leases count as attempts. If it was one of this broker's clients, all
-   * owners are told. Even one that has never heard of it may keep results for it, which others may get now.
+   * Reports the end of a session. `isLost` means that its leases count as attempts. For a `local` session, all owners
+   * are notified: even one that has never heard of it may hold its results, which other sessions may now receive.
    */
   gone(session: string, counts: boolean, ours?: LocalSession): void {
     const relayed = this.sessions.get(session) ?? (ours && this.relayed(ours));
@@ -192,37 +189,37 @@ export class RelayClient implements LinkListener, Hearer {
     this.forget(relayed);
   }
 
-  /** The session continues at another broker, which tells the owners about it. */
+  /** Forgets a session that continues at another broker, which reports it to the owners. */
   drop(session: string): void {
     const relayed = this.sessions.get(session);
     if (relayed) this.leave(relayed);
   }
 
-  // ── Which owner there is ─────────────────────────────────────────────────────────────────────
+  // Ownership changes
 
-  /** Notes a lease that was given by an owner on this broker, which has stopped serving. */
+  /** Takes over a lease from a local owner that has stopped serving. */
   hold(session: LocalSession, lease: LeaseName, seat: Binding | undefined): void {
     const { leases } = this.relayed(session);
-    // While that owner wrote its last decisions, the client may have said that it never got this.
+    // While that owner was flushing, the client may have reported that it never received this lease.
     if (leases.isMissing(lease)) session.leaseEnded(lease);
     else leases.add(lease, seat);
   }
 
-  /** Another broker serves the shard now, or none does. */
+  /** Call when another broker serves the shard, or none does. */
   claimChanged(shard: number): void {
     if (this.options.cluster.claim(shard) && this.ownerOf(shard)) return;
     this.settlements.release(shard);
     this.report(shard);
   }
 
-  /** An owner on this broker has stopped serving the shard. What it gave out is known from {@link hold}. */
+  /** Call when a local owner has stopped serving the shard, after passing its leases to {@link adoptLease}. */
   left(shard: number): void {
     this.report(shard);
   }
 
   /**
-   * This broker serves the shard now. Tells its owner what the sessions hold, and everything that was meant for another
-   * owner. Settlements are passed to `settle`.
+   * Call when this broker has started serving the shard. Gives the owner the sessions' leases and ends that were meant
+   * for a remote owner, and passes the pending settlements to `settle`.
    */
   served(
     owner: Owner,
@@ -236,19 +233,16 @@ export class RelayClient implements LinkListener, Hearer {
     for (const session of sessions) {
       const relayed = this.sessions.get(session.session);
       const leases = relayed?.leases.with(shard) ?? [];
-      // The session is told again of those that it keeps.
+      // The new owner announces the leases that the session keeps.
       for (const lease of leases) relayed!.end(lease);
       relayed?.leases.heard(shard);
-      // Even without leases, so that tasks go back that the former owner gave out and that never arrived.
+      // Reconcile even without leases, to requeue tasks that the former owner delivered and that never arrived.
       for (const lease of owner.reconcile(session, leases, 'all')) session.abort(lease, NOT_YOURS);
     }
     for (const settlement of this.settlements.take(shard)) settle(settlement);
   }
 
-  /**
-   * Tells the owner of the shard everything about it. A former owner on this broker must have said before what it gave
-   * out.
-   */
+  /** Sends the full report to the owner of the shard. A former local owner must have passed on its leases first. */
   private report(shard: number): void {
     const { cluster, serves } = this.options;
     for (const owner of this.owners.values()) owner.shards.delete(shard);
@@ -263,7 +257,7 @@ export class RelayClient implements LinkListener, Hearer {
     owner.ops.reported(shard, epoch.revision, epoch.counter);
   }
 
-  /** Tells the owner of the shard everything about a session. Its earlier answers no longer count. */
+  /** Reports a session to the owner of the shard. The owner's earlier responses no longer count. */
   private tellAll(relayed: RelayedSession, shard: number, owner: RemoteOwner): void {
     const seats = [...relayed.session.seats()].filter((seat) => seat.shard === shard);
     const isStranger = seats.length === 0 && !relayed.seatedIn.has(shard);
@@ -272,14 +266,14 @@ export class RelayClient implements LinkListener, Hearer {
     for (const seat of seats) owner.attach(relayed, seat);
   }
 
-  /** Sessions that the next owner of the shard must be told about. They are forgotten here. */
+  /** Removes and returns the ended sessions that the next owner of the shard must be notified of. */
   private takeFarewells(shard: number): Iterable<Farewell> {
     const farewells = this.farewells.get(shard);
     this.farewells.delete(shard);
     return farewells?.values() ?? [];
   }
 
-  // ── Links ────────────────────────────────────────────────────────────────────────────────────
+  // Links
 
   opened(link: Link): void {
     const { cluster, shards } = this.options;
@@ -299,10 +293,10 @@ export class RelayClient implements LinkListener, Hearer {
     if (this.owners.get(link.peer)?.link === link) this.owners.delete(link.peer);
   }
 
-  /** The broker that serves the shard, if it has been told everything about it. */
+  /** The remote owner of the shard, if it has received the full report. */
   private ownerOf(shard: number): RemoteOwner | undefined {
     const claim = this.options.cluster.claim(shard);
-    // A broker that is not heard just now may be back before another one is told, and must not miss anything.
+    // A broker that has missed heartbeats may recover before another one gets the report, and must not miss anything.
     if (!claim) return [...this.owners.values()].find(({ shards }) => shards.has(shard));
     const owner = this.owners.get(claim.broker);
     const told = owner?.shards.get(shard);
@@ -314,9 +308,7 @@ export class RelayClient implements LinkListener, Hearer {
     return [...this.owners.values()].filter((owner) => owner.knows(relayed));
   }
 
-  /**
-   * Tells the owner of the shard something about a session that it knows. If it does not, it will be told everything.
-   */
+  /** Sends an operation to the owner of the shard, if it knows the session. Otherwise the full report will cover it. */
   private inform(session: string, shard: number, say: (ops: EdgeOps, ref: number) => void): void {
     const relayed = this.sessions.get(session);
     const owner = this.ownerOf(shard);
@@ -327,7 +319,7 @@ export class RelayClient implements LinkListener, Hearer {
     return (this.calls = (this.calls + 1) >>> 0);
   }
 
-  // ── How sessions are called on links ─────────────────────────────────────────────────────────
+  // Session references on links
 
   relayedAs(ref: number): RelayedSession | undefined {
     return this.byRef.get(ref);
@@ -363,8 +355,8 @@ export class RelayClient implements LinkListener, Hearer {
   }
 
   /**
-   * An owner took an earlier connection of the client for the latest, and forgot what it was told about this one. Tells
-   * it everything again under a new number, so that what was said about the old one is void.
+   * An owner mistook an earlier connection of the client for the latest, and forgot this one. Reports the session again
+   * under a new reference, which invalidates all messages about the old one.
    */
   private comeBack(relayed: RelayedSession): void {
     const owners = this.takeLeave(relayed);
@@ -375,13 +367,13 @@ export class RelayClient implements LinkListener, Hearer {
     this.settlements.askAnew(relayed);
   }
 
-  /** The session is elsewhere. Owners that know it only from here must not wait for it for ever. */
+  /** Forgets a session that has moved. Owners that know it only through this broker must not wait for it forever. */
   private leave(relayed: RelayedSession): void {
     this.takeLeave(relayed);
     this.forget(relayed);
   }
 
-  /** Tells the owners that know the session that it has moved. Returns them. */
+  /** Notifies the owners that know the session that it has moved, and returns them. */
   private takeLeave(relayed: RelayedSession): RemoteOwner[] {
     const owners = this.ownersThatKnow(relayed);
     for (const owner of owners) owner.moved(relayed);

@@ -3,14 +3,15 @@ import type { RemoteEdgeOptions } from './remote-gateway.ts';
 import { RemoteGateway } from './remote-gateway.ts';
 import { SettlementDedup } from './settlement-dedup.ts';
 
-/** How long an edge without a link is remembered, in milliseconds. By then, it counts as dead. */
+/** How long a gateway without a link is remembered, in milliseconds. After that it counts as dead. */
 const CUT_MS = 60_000;
 
 /**
- * Serves the sessions of other brokers at the owners here. The other end is a `Relay`.
+ * The owner side of the relay: serves the sessions of other brokers at the local owners. The other side is
+ * `RelayClient`.
  *
- * What is known about an edge is forgotten when its link closes, and the edge says it again on the next one. Only
- * accepted settlements are remembered, because the edge repeats those whose answers it has not got.
+ * A gateway's state is discarded when its link closes, and the gateway reports it again on the next link. Only accepted
+ * settlements are kept, because the gateway resends those whose responses it has not received.
  */
 export class RelayServer implements LinkListener {
   private readonly options: RemoteEdgeOptions;
@@ -21,7 +22,7 @@ export class RelayServer implements LinkListener {
     this.options = options;
   }
 
-  /** The owner of the shard has stopped serving. */
+  /** Call when the owner of the shard has stopped serving. */
   left(shard: number): void {
     this.options.barrier.drop(shard);
     for (const edge of this.edges.values()) edge.unseat(shard);
@@ -52,7 +53,7 @@ export class RelayServer implements LinkListener {
     edge.lost();
   }
 
-  /** The edge on this link, unless another link has replaced it. */
+  /** The gateway on this link, unless another link has replaced it. */
   private at(link: Link): RemoteGateway | undefined {
     const edge = this.edges.get(link.peer);
     return edge?.link === link ? edge : undefined;

@@ -3,35 +3,32 @@ import type { LeaseName } from '../../wire/native/lease.ts';
 import { nameOf } from '../../wire/native/lease.ts';
 import type { Binding } from '../sessions/binding.ts';
 
-/** Counts the leases that arrive for any session. {@link RelayedLeases.compare} uses this as its time. */
+/** Counts the leases that arrive for any session: the logical clock of {@link RelayedLeases.compare}. */
 export interface Arrivals {
   count: number;
 }
 
 interface Held extends LeaseName {
-  /** How many leases had arrived before. */
+  /** The logical time of its arrival. */
   readonly number: number;
   readonly seat: Binding | undefined;
 }
 
-/**
- * The leases that a session of this broker has got from owners on other brokers, and those that its client says it
- * holds.
- */
+/** The leases that a local session has received from remote owners, and those that its client claims to hold. */
 export class RelayedLeases {
   private readonly arrivals: Arrivals;
   /** By shard and order. */
   private readonly held = new ChurnMap<number, ChurnMap<number, Held>>();
-  /** What the client says it holds, by shard, until an owner has heard of it. */
+  /** The leases that the client claims, by shard, until an owner has reconciled them. */
   private readonly claimed = new Map<number, readonly LeaseName[]>();
-  /** The latest calls that told owners what the session holds, by shard, until they answer. See {@link isFenced}. */
+  /** The latest unanswered reconcile call, by shard. See {@link isFenced}. */
   private readonly fences = new Map<number, number>();
 
   constructor(arrivals: Arrivals) {
     this.arrivals = arrivals;
   }
 
-  /** Adds a lease that has arrived, through this seat if it is known. */
+  /** Adds a lease that has arrived, with its binding if that is known. */
   add(lease: LeaseName, seat: Binding | undefined): void {
     let leases = this.held.get(lease.shard);
     if (!leases) this.held.set(lease.shard, (leases = new ChurnMap<number, Held>()));
@@ -40,7 +37,7 @@ export class RelayedLeases {
     if (seat) seat.relayed++;
   }
 
-  /** Removes a lease. Returns false if the session did not have it, though it may have a later one of the same task. */
+  /** Removes a lease. Returns false if the session did not hold it, even if it holds a later lease of the same task. */
   end({ shard, order, tag, delivery }: LeaseName): boolean {
     const leases = this.held.get(shard);
     const held = leases?.get(order);
@@ -51,12 +48,12 @@ export class RelayedLeases {
     return true;
   }
 
-  /** The client says what it holds in the shard. Its owner does not know that yet. */
+  /** Records the leases that the client claims in the shard, which the owner does not know yet. */
   claim(shard: number, leases: readonly LeaseName[]): void {
     this.claimed.set(shard, leases);
   }
 
-  /** Whether the client has said what it holds in the shard, without naming this lease. */
+  /** Whether the client has reported its leases in the shard without this one. */
   isMissing({ shard, order, delivery }: LeaseName): boolean {
     const claimed = this.claimed.get(shard);
     return claimed?.some((lease) => lease.order === order && lease.delivery === delivery) === false;
@@ -67,27 +64,27 @@ export class RelayedLeases {
     return this.held.get(shard)?.get(order);
   }
 
-  /** The leases in the shard that have arrived, and those that only the client has named. */
+  /** The leases in the shard that have arrived, and those that only the client claims. */
   with(shard: number): LeaseName[] {
     const held = this.held.get(shard) ?? new ChurnMap<number, Held>();
     const claimed = this.claimed.get(shard) ?? [];
     return [...[...held.values()].map(nameOf), ...claimed.filter(({ order }) => !held.has(order))];
   }
 
-  /** Whether leases in the shard have arrived, or the client has said what it holds there. */
+  /** Whether leases have arrived in the shard, or the client has reported its leases there. */
   concerns(shard: number): boolean {
     return this.held.has(shard) || this.claimed.has(shard);
   }
 
-  /** Shards in which it has leases, or says that it does. */
+  /** The shards in which the session holds or claims leases. */
   get shards(): ReadonlySet<number> {
     const claimed = [...this.claimed].filter(([, leases]) => leases.length > 0);
     return new Set([...this.held.keys(), ...claimed.map(([shard]) => shard)]);
   }
 
   /**
-   * Compares the leases in the shard with what the client lists. `stale`: listed, but the session does not have them.
-   * `missed`: arrived `before` that time and not listed, so they have never reached the client.
+   * Compares the leases in the shard with the client's list. `stale`: listed, but not held by the session. `missed`:
+   * arrived `before` that logical time and not listed, so they never reached the client.
    */
   compare(
     shard: number,
@@ -104,24 +101,24 @@ export class RelayedLeases {
     };
   }
 
-  // ── What owners have heard of it ─────────────────────────────────────────────────────────────
+  // Reconciliation with owners
 
-  /** The owner of the shard is told by this call what the session holds. */
+  /** Records that this call reports the session's leases to the owner of the shard. */
   fence(shard: number, call: number): void {
     this.fences.set(shard, call);
   }
 
-  /** Whether the owner of the shard has yet to hear what the session holds. What it delivers until then is void. */
+  /** Whether the owner of the shard has yet to reconcile the session's leases. Its deliveries until then are void. */
   isFenced(shard: number): boolean {
     return this.fences.has(shard);
   }
 
-  /** The owner has answered this call. If there was a later one, it has yet to answer that. */
+  /** Call when the owner has responded to this call. The fence stays if there was a later call. */
   answered(shard: number, call: number): void {
     if (this.fences.get(shard) === call) this.heard(shard);
   }
 
-  /** The owner of the shard knows everything that the session holds. */
+  /** Lifts the fence: the owner of the shard knows all leases of the session. */
   heard(shard: number): void {
     this.fences.delete(shard);
     this.claimed.delete(shard);

@@ -5,21 +5,21 @@ import type { Arrivals } from './relayed-leases.ts';
 import { RelayedLeases } from './relayed-leases.ts';
 import type { LocalSession } from '../sessions/registry.ts';
 
-/** Is told that copies were taken. */
+/** Receives the acknowledgements of listener copies. */
 type Giver = Pick<EdgeVisitor, 'taken'>;
 
-/** A session of this broker, as owners on other brokers know it. */
+/** A local session, as remote owners know it. */
 export class RelayedSession {
-  /** Its number on links. */
+  /** Its reference number on links. */
   ref: number;
   readonly session: LocalSession;
   readonly leases: RelayedLeases;
-  /** Shards whose owners knew of an attachment, so that they may have given out leases that never arrived. */
+  /** Shards whose owners knew of an attachment, and so may have delivered leases that never arrived. */
   readonly seatedIn = new Set<number>();
-  /** Whether nothing can be delivered to it now. */
+  /** Whether deliveries to it are paused. */
   paused: boolean;
   private readonly clock: Clock;
-  /** Copies that listeners have got, and whose owners have not been told so, by attachment. */
+  /** Listener copies that have not been acknowledged to their owners, by attachment. */
   private readonly copies = new Map<number, { readonly giver: Giver; count: number }>();
 
   constructor(ref: number, session: LocalSession, arrivals: Arrivals, clock: Clock) {
@@ -30,12 +30,15 @@ export class RelayedSession {
     this.clock = clock;
   }
 
-  /** Removes the lease, and tells the session if it had it. */
+  /** Removes the lease, and notifies the session if it held it. */
   end(lease: LeaseName): void {
     if (this.leases.end(lease)) this.session.leaseEnded(lease);
   }
 
-  /** A copy has arrived. `giver` is told at the end of the turn, if the session can take more by then. */
+  /**
+   * Counts a listener copy. It is acknowledged to `sender` at the end of the tick, unless the session is paused by
+   * then.
+   */
   copied(attachment: number, giver: Giver): void {
     const isFirst = this.copies.size === 0;
     const known = this.copies.get(attachment);
@@ -47,7 +50,7 @@ export class RelayedSession {
     });
   }
 
-  /** Call this when the session can take more. Tells the owners that their copies were taken. */
+  /** Acknowledges the received copies to their owners. Call when the session can accept more. */
   tellTaken(): void {
     for (const [attachment, { giver, count }] of this.copies) giver.taken(this.ref, attachment, count);
     this.copies.clear();

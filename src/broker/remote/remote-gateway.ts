@@ -30,23 +30,23 @@ export interface RemoteEdgeOptions {
   readonly barrier: TakeoverBarrier;
 }
 
-/** The broker at the other end of a link, as the edge. Does here what it asks for its sessions. */
+/** The gateway broker at the other end of a link. Executes the operations that it sends for its sessions. */
 export class RemoteGateway implements EdgeVisitor {
   readonly link: Link;
   private readonly ops: OwnerOps;
   private readonly options: RemoteEdgeOptions;
-  /** By the numbers that the edge has given them. */
+  /** By the reference numbers that the gateway has assigned. */
   private readonly guests = new Map<number, RemoteSession>();
   private readonly settlements: SettlementDedup;
   private readonly reader = new EdgeOpsReader();
   private readonly scan = new SettlementScan();
   private readonly lease = new Lease();
-  /** Accepted settlements in the message that is being read, by owner. They are answered when the log has them. */
+  /** The settlements accepted from the current message, by owner. They are acknowledged once committed. */
   private readonly accepted = new ChurnMap<Owner, number[]>();
-  /** When that message came. */
+  /** When the current message arrived. */
   private now = 0;
 
-  /** `settlements` were accepted from this edge on former links. */
+  /** `settlements` has those that were accepted from this gateway on earlier links. */
   constructor(link: Link, settlements: SettlementDedup, options: RemoteEdgeOptions) {
     this.link = link;
     this.ops = new OwnerOps(link);
@@ -69,7 +69,7 @@ export class RemoteGateway implements EdgeVisitor {
     }
   }
 
-  /** Call this when the link can take more. */
+  /** Call when the link has drained. */
   resume(): void {
     for (const guest of this.guests.values()) guest.resume();
   }
@@ -81,12 +81,12 @@ export class RemoteGateway implements EdgeVisitor {
     }
   }
 
-  /** The link has closed, so nobody knows what the sessions are doing. */
+  /** Call when the link has closed, which leaves the state of its sessions unknown. */
   lost(): void {
     for (const ref of this.guests.keys()) this.moved(ref);
   }
 
-  // ── What it says ─────────────────────────────────────────────────────────────────────────────
+  // Incoming operations
 
   session(ref: number, told: RelayedSession): void {
     const { sessions, shards } = this.options;
@@ -106,7 +106,7 @@ export class RemoteGateway implements EdgeVisitor {
     const guest = this.guest(ref);
     const { number, mailbox, shard, agent, listener, window, maxWindow, attachedAt } = attachment;
     const owner = this.options.shards.owner(shard);
-    // Otherwise, the edge will tell the next owner of the shard.
+    // The gateway will report to the next owner of the shard.
     if (!guest || !owner) return;
     if (!guest.seats.has(number)) {
       const types = new Set(attachment.types);
@@ -183,7 +183,7 @@ export class RemoteGateway implements EdgeVisitor {
       this.lease.read(update.lease, 0, update.lease.length);
       this.options.progress.report(this.owner(this.lease.shard), this.lease, guest.session, update);
     } catch {
-      // Best effort: progress of a lease that has ended is of no use to anybody.
+      // Best effort: progress of an ended lease is useless.
     }
   }
 
@@ -191,7 +191,7 @@ export class RemoteGateway implements EdgeVisitor {
     const guest = this.guest(ref);
     const owner = this.options.shards.owner(shard);
     if (!guest || !owner) return;
-    // Until the edge reads the answer to this call, it ignores all deliveries, so there must be none.
+    // The gateway ignores all deliveries until it reads the response to this call, so make none.
     guest.withhold(() => {
       for (const lease of owner.reconcile(guest, leases, 'all')) {
         guest.abort(lease, NOT_YOURS);
@@ -211,18 +211,15 @@ export class RemoteGateway implements EdgeVisitor {
     if (guest) this.options.sessions.lose(guest.session);
   }
 
-  // ── Details ──────────────────────────────────────────────────────────────────────────────────
+  // Helpers
 
-  /** The session to which the edge has given this number, unless a later incarnation is known. */
+  /** The session with this reference number, unless a later incarnation is known. */
   private guest(ref: number): RemoteSession | undefined {
     const guest = this.guests.get(ref);
     return guest?.connected === true ? guest : undefined;
   }
 
-  /**
-   * Removes a session that the edge no longer has. Returns the guest, unless another edge has reported the session
-   * since.
-   */
+  /** Removes a session that the gateway no longer has. Returns it, unless another gateway has reported it since. */
   private dismiss(ref: number): RemoteSession | undefined {
     const guest = this.guests.get(ref);
     this.guests.delete(ref);
@@ -236,14 +233,14 @@ export class RemoteGateway implements EdgeVisitor {
     throw new HubError('unavailable', `shard ${shard} is not served by this broker`, { retryAfterMs: 100 });
   }
 
-  /** Whether the owner has accepted this settlement before, so that only the answer has to be repeated. */
+  /** Whether the owner has already accepted this settlement, so that only the acknowledgement must be repeated. */
   private hasTaken(call: number, owner: Owner, { order, tag, delivery }: LeaseName): boolean {
     const known = this.settlements.get(call);
     const same = known?.epoch === owner.begun && known.order === order;
     return same && known.tag === tag && known.delivery === delivery;
   }
 
-  /** Reports that these settlements are as durable as the log. Consecutive calls are reported as one range. */
+  /** Acknowledges committed settlements. Consecutive calls are sent as one range. */
   private answer(calls: readonly number[]): void {
     this.settlements.answer(calls);
     for (let at = 0; at < calls.length;) {

@@ -13,25 +13,26 @@ import type { PendingSettlement, PendingSettlements, Settler } from './pending-s
 import type { RelayedSession } from './relayed-session.ts';
 import type { Binding } from '../sessions/binding.ts';
 
-/** Receives what owners on other brokers say. */
+/** Handles the operations that remote owners send. */
 export interface Hearer {
   readonly settlements: PendingSettlements;
-  /** The session that has this number on links. */
+  /** The session with this reference number. */
   relayedAs(ref: number): RelayedSession | undefined;
-  /** An owner knows this incarnation of the session, and has forgotten what it was told about the one here. */
+  /** An owner knows this incarnation of the session, and has forgotten the local one. */
   replaced(relayed: RelayedSession, incarnation: number): void;
-  /** Whether the session may get this suspect now. If not, its owner gets it back. */
+  /** Starts a probe if the session may receive this suspect now. Otherwise releases the lease and returns false. */
   tryOut(relayed: RelayedSession, lease: LeaseName): boolean;
 }
 
 /**
- * The broker at the other end of a link, as the owner of shards: what it was told, and what it says to sessions here.
+ * The broker at the other end of a link, as an owner of shards: what has been reported to it, and the operations that
+ * it sends to local sessions.
  */
 export class RemoteOwner implements OwnerVisitor, Settler {
   readonly link: Link;
   /** Operations for sessions that it {@link knows}. */
   readonly ops: EdgeOps;
-  /** Shards about which it was told everything, with their epochs at that time. */
+  /** The shards for which it has received the full report, with their epochs at that time. */
   readonly shards = new Map<number, Epoch>();
   private readonly hearer: Hearer;
   private readonly sessions = new Set<RelayedSession>();
@@ -43,14 +44,14 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     this.hearer = hearer;
   }
 
-  // ── What it is told ──────────────────────────────────────────────────────────────────────────
+  // Outgoing operations
 
-  /** Whether it was told about the session. */
+  /** Whether the session has been introduced to this owner. */
   knows(relayed: RelayedSession): boolean {
     return this.sessions.has(relayed);
   }
 
-  /** Tells it about the session, if it does not know it yet. */
+  /** Introduces the session, unless the owner already knows it. */
   introduce(relayed: RelayedSession): void {
     if (this.sessions.has(relayed)) return;
     this.sessions.add(relayed);
@@ -58,7 +59,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     if (relayed.paused) this.ops.pause(relayed.ref, true);
   }
 
-  /** Tells it the id and the current incarnation of the session. */
+  /** Sends the id and the current incarnation of the session. */
   describe({ ref, session: { session: id, incarnation, client } }: RelayedSession): void {
     this.ops.session(ref, { id, incarnation, client });
   }
@@ -73,7 +74,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     this.ops.attach(relayed.ref, { number, mailbox, shard, ...how });
   }
 
-  /** Says what the session holds in the shard. What the owner delivers before it has answered this call is void. */
+  /** Reports the session's leases in the shard. The owner's deliveries before its response to this call are void. */
   reconcile(relayed: RelayedSession, shard: number, call: number): void {
     this.introduce(relayed);
     relayed.leases.fence(shard, call);
@@ -85,19 +86,19 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     this.ops.settle(relayed.ref, call, bytes, start, end);
   }
 
-  /** The session will not come back. `counts`: it was lost. This owner may never have heard of it. */
+  /** Reports the end of the session, which this owner may never have heard of. See `Owner.endSession` for `isLost`. */
   gone(relayed: RelayedSession, counts: boolean): void {
     if (!this.sessions.delete(relayed)) this.describe(relayed);
     this.ops.gone(relayed.ref, counts);
   }
 
-  /** The session no longer belongs to this broker. */
+  /** Reports that the session no longer belongs to this broker. */
   moved(relayed: RelayedSession): void {
     this.sessions.delete(relayed);
     this.ops.moved(relayed.ref);
   }
 
-  // ── What it says ─────────────────────────────────────────────────────────────────────────────
+  // Incoming operations
 
   /** Reads a message in `bytes[start, end)`. */
   hear(bytes: Buffer, start: number, end: number): void {
@@ -109,7 +110,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     const relayed = this.hearer.relayedAs(ref);
     if (!relayed) return;
     if (lease) {
-      // The owner will learn that the session does not have this lease, or has learnt it from a later report.
+      // The owner will learn from a report that the session does not hold this lease, or already has.
       if (relayed.leases.isFenced(lease.shard) || !this.shards.has(lease.shard)) return;
       if (lease.slot >= SUSPECT_SLOT && !this.hearer.tryOut(relayed, lease)) return;
       relayed.leases.add(lease, relayed.session.seat(attachment));
@@ -119,19 +120,19 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   }
 
   reconciled(ref: number, shard: number, call: number): void {
-    // By now, everything that the owner knows about the session's leases has arrived. Earlier, it could have been lost
-    // with the link.
+    // Everything that the owner knows about the session's leases has now arrived. Before, it could have been lost with
+    // the link.
     if (this.shards.has(shard)) this.hearer.relayedAs(ref)?.leases.answered(shard, call);
   }
 
   ended(ref: number, lease: Lease): void {
-    // Another owner may have kept the lease, or given the task to the session again.
+    // Ignore a former owner: the new one may have kept the lease, or delivered the task to the session again.
     if (this.shards.has(lease.shard)) this.hearer.relayedAs(ref)?.end(lease);
   }
 
   kept(ref: number, lease: Lease): void {
     const relayed = this.hearer.relayedAs(ref);
-    // If the shard has another owner by now, perhaps this broker, that one knows the lease from the session.
+    // If the shard has a new owner, possibly this broker, that owner learns of the lease from the session.
     if (!relayed || relayed.leases.find(lease) || !this.shards.has(lease.shard)) return;
     relayed.leases.add(lease, undefined);
     relayed.session.leaseKept(lease);

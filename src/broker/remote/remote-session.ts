@@ -11,22 +11,22 @@ import { resume, unbind } from '../sessions/binding.ts';
 import type { RegisteredSession } from '../sessions/registry.ts';
 import type { ShardManager } from '../shard-manager.ts';
 
-/** How many copies may be on their way to a listener. They are lost if its client goes. */
+/** The maximum number of unacknowledged copies per listener. They are lost if its client disconnects. */
 const COPIES = 100;
 
-/** A session whose client is connected to another broker, as the owners here see it. */
+/** The proxy of a session whose client is connected to another broker, for the local owners. */
 export class RemoteSession implements RegisteredSession {
   readonly session: string;
   readonly client: string;
   incarnation: number;
   readonly seats = new Map<number, Binding>();
-  /** Its number on the link. */
+  /** Its reference number on the link. */
   private readonly ref: number;
   private readonly link: Link;
   private readonly ops: OwnerOps;
   private readonly shards: ShardManager;
   private readonly starving = new Set<number>();
-  /** Copies on their way, by attachment. */
+  /** Unacknowledged copies, by attachment. */
   private readonly copies = new Map<number, number>();
   private paused = false;
   private left = false;
@@ -90,7 +90,7 @@ export class RemoteSession implements RegisteredSession {
     this.leave();
   }
 
-  /** The session has taken this many copies. */
+  /** Call when the gateway has acknowledged `count` copies. */
   took(attachment: number, count: number): void {
     const left = (this.copies.get(attachment) ?? 0) - count;
     if (left > 0) this.copies.set(attachment, left);
@@ -98,13 +98,13 @@ export class RemoteSession implements RegisteredSession {
     this.resume();
   }
 
-  /** Stops deliveries, or lets them go on. */
+  /** Pauses or resumes deliveries. */
   pause(paused: boolean): void {
     this.paused = paused;
     if (!paused) this.resume();
   }
 
-  /** Delivers nothing until `act` has returned. */
+  /** Runs `action` with deliveries paused. */
   withhold(act: () => void): void {
     const { paused } = this;
     this.paused = true;
@@ -122,7 +122,7 @@ export class RemoteSession implements RegisteredSession {
     }
   }
 
-  /** Removes its attachments. The session keeps what it holds. */
+  /** Removes the attachments. The session keeps its leases. */
   leave(): void {
     this.left = true;
     for (const seat of this.seats.values()) this.unseat(seat);

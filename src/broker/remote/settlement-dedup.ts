@@ -2,21 +2,24 @@ import type { Epoch } from '../../core/shard/state.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 
-/** Number of answered settlements that are remembered. There are never as many whose answers are on their way. */
+/** Number of acknowledged settlements that are remembered: more than can ever have acknowledgements in flight. */
 const ANSWERED = 10_000;
 
-/** A settlement that an owner here has accepted. */
+/** A settlement that a local owner has accepted. */
 export interface Taken {
-  /** The epoch of that owner: the same object, so that the owner itself can be forgotten when it has stopped. */
+  /** The owner's epoch object, compared by identity, so that a stopped owner can be garbage-collected. */
   readonly epoch: Epoch;
   readonly order: number;
   readonly tag: number;
   readonly delivery: number;
 }
 
-/** The settlements that owners here have accepted from an edge, by call. It repeats those whose answers were lost. */
+/**
+ * The settlements that local owners have accepted from a gateway, by call. The gateway resends those whose
+ * acknowledgements were lost.
+ */
 export class SettlementDedup {
-  /** Those that the log does not have yet. There can be any number while it does not answer. */
+  /** The uncommitted settlements. Unbounded while the log is unavailable. */
   private readonly open = new ChurnMap<number, Taken>();
   private readonly answered = new BoundedCache<Taken>(ANSWERED);
 
@@ -28,7 +31,7 @@ export class SettlementDedup {
     this.open.set(call, taken);
   }
 
-  /** These are as durable as the log, and are answered now. */
+  /** Marks these settlements as committed and acknowledged. */
   answer(calls: readonly number[]): void {
     for (const call of calls) {
       const taken = this.open.get(call);
@@ -37,7 +40,7 @@ export class SettlementDedup {
     this.forget(calls);
   }
 
-  /** Their owner was replaced before the log had these, so that another one must take them. */
+  /** Forgets settlements whose owner was fenced before they were committed, so that the next owner must accept them. */
   forget(calls: readonly number[]): void {
     for (const call of calls) this.open.delete(call);
   }

@@ -11,8 +11,8 @@ interface Waiting {
 }
 
 /**
- * Delays the deliveries of a shard that was just taken until every edge has said which tasks its sessions hold. If the
- * former owner died, the log does not have its last leases.
+ * Holds the deliveries of a shard after a takeover until every gateway has reported the leases of its sessions. If the
+ * former owner crashed, the log lacks its last leases.
  */
 export class TakeoverBarrier {
   private readonly clock: Clock;
@@ -22,7 +22,7 @@ export class TakeoverBarrier {
     this.clock = clock;
   }
 
-  /** Calls `passed` when all these edges have reported to this epoch of the shard, or after a while. */
+  /** Calls `passed` when all these gateways have reported to this epoch of the shard, or after a timeout. */
   raise(shard: number, epoch: number, edges: Iterable<string>, passed: () => void): void {
     this.drop(shard);
     const left = new Set(edges);
@@ -31,7 +31,7 @@ export class TakeoverBarrier {
     this.waiting.set(shard, { epoch, left, passed, timer });
   }
 
-  /** The edge has reported everything to this epoch of the shard. */
+  /** Call when the gateway has sent its full report to this epoch of the shard. */
   reported(shard: number, epoch: number, edge: string): void {
     const waiting = this.waiting.get(shard);
     if (waiting?.epoch !== epoch) return;
@@ -39,7 +39,7 @@ export class TakeoverBarrier {
     if (waiting.left.size === 0) this.pass(shard);
   }
 
-  /** Stops waiting for edges that are gone. */
+  /** Stops waiting for gateways that are no longer live. */
   live(isLive: (edge: string) => boolean): void {
     for (const [shard, { left }] of this.waiting) {
       for (const edge of left) if (!isLive(edge)) left.delete(edge);
@@ -53,7 +53,7 @@ export class TakeoverBarrier {
     this.waiting.delete(shard);
   }
 
-  /** Stops waiting for anything. */
+  /** Stops waiting for all shards. */
   close(): void {
     for (const shard of [...this.waiting.keys()]) this.drop(shard);
   }

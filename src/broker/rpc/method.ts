@@ -9,7 +9,7 @@ export interface Codec<T> {
   read(bytes: Buffer): T;
 }
 
-/** A kind of question that brokers ask each other. */
+/** The definition of an RPC between brokers. */
 export interface RpcMethod<Request, Response> {
   /** Must be the same on all brokers. */
   readonly name: string;
@@ -52,16 +52,16 @@ export function message<Desc extends DescMessage>(schema: Desc): Codec<MessageSh
   };
 }
 
-/** A text, as UTF-8. */
+/** A string, as UTF-8. */
 export const text: Codec<string> = {
   write: (value) => Buffer.from(value),
   read: (bytes) => bytes.toString(),
 };
 
-/** For questions that need no answer. */
+/** An empty request or response. */
 export const nothing: Codec<undefined> = { write: () => Buffer.alloc(0), read: () => undefined };
 
-/** The question that corresponds to a method of a service, with the same messages. */
+/** The RPC with the name and messages of a gRPC method. */
 export function rpcMethodOf<I extends DescMessage, O extends DescMessage>(method: {
   readonly name: string;
   readonly input: I;
@@ -71,7 +71,7 @@ export function rpcMethodOf<I extends DescMessage, O extends DescMessage>(method
   return { name, request: message(input), response: message(output) };
 }
 
-/** Like {@link rpcMethodOf}, but about one namespace. */
+/** Like {@link rpcMethodOf}, with a namespace in the request. */
 export function scopedRpcMethodOf<I extends DescMessage, O extends DescMessage>(method: {
   readonly name: string;
   readonly input: I;

@@ -12,23 +12,23 @@ import type { BrokerRpc, Router } from './router.ts';
 
 /** The approximate maximum size of a batch, in bytes. */
 const BATCH_BYTES = 1024 * 1024;
-/** How many bytes may wait for one broker. Anything more is dropped. */
+/** How many bytes may be queued for one broker. Further progress is dropped. */
 const WAITING_BYTES = 8 * 1024 * 1024;
 /** How long a broker has to accept a batch, in milliseconds. */
 const TIMEOUT_MS = 1000;
-/** How long a broker without listeners is left out, in milliseconds. */
+/** How long a broker without listeners is skipped, in milliseconds. */
 const DEAF_MS = 1000;
 
 /**
- * Who gets a piece of progress:
- * - `requester`: the publisher, or if it is not connected, the requester's other sessions; and listeners
- * - `listeners`: only those who listen to the requester's tasks
- * - `all`: everybody who listens to anything, because the task is unknown
+ * Who receives a progress report:
+ * - `requester`: the publisher or, if it is not connected, the requester's other sessions; and listeners
+ * - `listeners`: only the listeners for the requester's tasks
+ * - `all`: all listeners, because the task is unknown
  */
 export type Audience = (typeof AUDIENCES)[number];
 const AUDIENCES = ['requester', 'listeners', 'all'] as const;
 
-/** Progress on its way to another broker. */
+/** A progress report that is relayed to another broker. */
 export interface Posted {
   /** The session that published the task, or ''. */
   readonly origin: string;
@@ -39,7 +39,7 @@ export interface Posted {
 /** Receives progress from other brokers. */
 export interface Recipient {
   take(posted: Posted): void;
-  /** Whether anybody here listens to the progress of an agent's tasks. */
+  /** Whether this broker has any progress listener. */
   readonly listening: boolean;
 }
 
@@ -52,8 +52,8 @@ interface Route {
 }
 
 /**
- * Sends progress to other brokers: to those where somebody listens, or where the publisher may be. Best effort: while
- * one batch is on its way to a broker, the next one gathers, with only the latest progress of each task.
+ * Sends progress to the other brokers that have listeners or may have the publisher. Best effort: while one batch is in
+ * flight to a broker, the next one collects only the latest progress of each task.
  */
 export class ProgressRelay {
   private readonly cluster: Cluster;
@@ -83,7 +83,7 @@ export class ProgressRelay {
     );
   }
 
-  /** Tells the other brokers that somebody has started to listen here. */
+  /** Notifies the other brokers that this one has a listener again. */
   announce(): void {
     const { self } = this.cluster;
     for (const { id } of this.cluster.members()) {
@@ -92,8 +92,8 @@ export class ProgressRelay {
   }
 
   /**
-   * Sends progress to all other brokers where somebody may listen. It also goes to `broker`, or, if the publisher may
-   * be anywhere, to all brokers, even if nobody listens there.
+   * Sends progress to all other brokers that may have listeners. Regardless of listeners, it also goes to `to.broker`,
+   * or to all brokers if `to.everywhere`.
    */
   post(posted: Posted, to: { readonly everywhere: boolean; readonly broker: string | undefined }): void {
     const { self } = this.cluster;

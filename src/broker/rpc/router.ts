@@ -8,11 +8,11 @@ import type { Done } from '../../std/done.ts';
 import type { RpcMethod } from './method.ts';
 import { poolsWithoutBrokers, unserved } from './unavailable.ts';
 
-/** How often to check whether a question can go on, in milliseconds. */
+/** The polling interval of pending RPCs, in milliseconds. */
 const TICK_MS = 50;
-/** How long a question waits for shards that nobody serves, in milliseconds. */
+/** How long an RPC waits for shards that have no owner, in milliseconds. */
 const PATIENCE_MS = 3000;
-/** How long a live broker may take to answer, in milliseconds. */
+/** How long a live broker may take to respond, in milliseconds. */
 const SILENCE_MS = 10_000;
 
 const NO_BYTES = new Uint8Array(0);
@@ -25,72 +25,69 @@ export interface RouterOptions {
   readonly clock: Clock;
   readonly shards: {
     readonly count: number;
-    /** The owner that serves the shard on this broker. A new owner is another object. */
+    /** The local owner of the shard. A new owner is a new object. */
     owner(shard: number): object | undefined;
   };
 }
 
-/** Answers a question about shards that this broker serves. `done` is called once. */
+/** Handles an RPC for shards that this broker serves. `done` is called once. */
 export type ShardRpcHandler<Request, Response> = (
   request: Request,
   shards: readonly number[],
   done: Done<Response>,
 ) => void;
 
-/** A question about shards, for the brokers that serve them. */
+/** An RPC that is routed to the owners of shards. */
 export interface ShardRpc<Request, Response> {
-  /** Asks the broker that serves the shard. `done` is called once, perhaps at once. */
+  /** Calls the broker that serves the shard. `done` is called once, possibly synchronously. */
   ofShard(shard: number, request: Request, done: Done<Response>): void;
   /**
-   * Asks until there is exactly one answer for each shard, or an answer is `enough`. If a shard can't be asked, fails
-   * with `unavailable` instead of leaving it out.
+   * Scatter-gather: calls brokers until each shard is covered by exactly one response, or a response is `enough`. Fails
+   * with `unavailable` if a shard is unreachable, instead of omitting it.
    */
   ofAll(request: Request, done: Done<readonly Response[]>, enough?: (response: Response) => boolean): void;
-  /**
-   * Like {@link ofAll}, but leaves out pools without brokers, and names them. For answers that are useful without them.
-   */
+  /** Like {@link callAll}, but omits and reports pools without brokers. For results that are useful when partial. */
   ofServed(request: Request, done: Done<Served<Response>>): void;
 }
 
-/** The answers for all pools that have brokers. */
+/** The responses of all pools that have brokers. */
 export interface Served<Response> {
   readonly answers: readonly Response[];
   readonly missingPools: string[];
 }
 
-/** The answer of one broker, or the error if it did not answer. */
+/** The response of one broker, or its error. */
 export interface BrokerResponse<Response> {
   readonly broker: string;
   readonly response: Response | undefined;
   readonly error: HubError | undefined;
 }
 
-/** A question for all brokers. */
+/** An RPC that is addressed to brokers. */
 export interface BrokerRpc<Request, Response> {
-  /** Asks every live broker, including this one. Brokers that die meanwhile are left out of the answers. */
+  /** Calls every live broker, including this one. Brokers that die meanwhile are omitted from the responses. */
   ofEach(
     request: Request,
     timeoutMs: number,
     done: (answers: readonly BrokerResponse<Response>[]) => void,
   ): void;
-  /** Asks one broker, which may be this one. */
+  /** Calls one broker, which may be this one. */
   of(broker: string, request: Request, timeoutMs: number, done: Done<Response>): void;
 }
 
-/** Something that waits, and checks from time to time whether it can go on. */
+/** A pending operation that is polled until it ends. */
 interface Waiting {
   tick(now: number): void;
 }
 
-/** The shards that were answered for, and the answer, unless there are none. */
+/** The shards that a broker has covered, and its response if there are any. */
 interface Answered<Response> {
   readonly covered: readonly number[];
   readonly response: Response | undefined;
 }
 
 /**
- * Sends questions to the brokers that can answer them, so that clients can ask any broker. What this broker can answer
- * itself is not serialized.
+ * Routes RPCs to the brokers that can serve them, so that clients can call any broker. Local calls are not serialized.
  */
 export class Router {
   readonly options: RouterOptions;
@@ -102,8 +99,8 @@ export class Router {
   }
 
   /**
-   * Defines a question about shards, and how this broker answers it. If it is `repeatable`, it is asked again when it
-   * is unclear whether it was answered. Otherwise, that is an error.
+   * Defines an RPC for shard owners, and its local handler. If it is unclear whether a call was executed, an
+   * `idempotent` one is retried, and any other one fails.
    */
   defineShardRpc<Request, Response>(
     question: RpcMethod<Request, Response>,
@@ -135,7 +132,7 @@ export class Router {
       ofShard: (shard, request, done) =>
         ask([shard], request, (error, responses) => {
           if (error) return done(error, undefined);
-          // One shard, one answer.
+          // One shard has exactly one response.
           for (const response of responses) done(undefined, response);
         }),
       ofAll: (request, done, enough) =>
@@ -157,7 +154,7 @@ export class Router {
     };
   }
 
-  /** Defines a question that every broker answers for itself. */
+  /** Defines an RPC that every broker handles for itself. */
   toBrokers<Request, Response>(
     question: RpcMethod<Request, Response>,
     answerer: (request: Request, done: Done<Response>) => void,
@@ -198,7 +195,7 @@ export class Router {
     };
   }
 
-  /** Calls `tick` regularly until {@link dismiss}. */
+  /** Calls `tick` periodically until {@link unwatch}. */
   watch(waiting: Waiting): void {
     this.waiting.add(waiting);
     this.timer ??= this.options.clock.after(TICK_MS, () => this.tick());
@@ -208,7 +205,7 @@ export class Router {
     this.waiting.delete(waiting);
   }
 
-  /** Stops. Those who are waiting are not told. */
+  /** Stops, without completing the pending calls. */
   stop(): void {
     this.timer?.cancel();
     this.timer = undefined;
@@ -224,7 +221,7 @@ export class Router {
   }
 }
 
-/** An answer of this broker for some shards. It only counts if this broker serves them all the time. */
+/** The local execution of an RPC for some shards. Valid only if this broker serves them throughout. */
 class Answering implements Waiting {
   private readonly router: Router;
   private readonly idempotent: boolean;
@@ -296,11 +293,11 @@ interface RoundOptions<Request, Response> {
   readonly enough: (response: Response) => boolean;
 }
 
-/** A question on its way to all brokers that serve the shards in question. */
+/** A call to all brokers that serve a set of shards. */
 class ScatterGather<Request, Response> implements Waiting {
   private readonly options: RoundOptions<Request, Response>;
   private readonly left = new Set<number>();
-  /** Who was asked about which shards and has not answered. */
+  /** The calls in flight, by shard. */
   private readonly asked = new Map<number, { readonly broker: string; open: boolean }>();
   private readonly answers: Response[] = [];
   private body: Uint8Array | undefined;
@@ -323,7 +320,7 @@ class ScatterGather<Request, Response> implements Waiting {
       if (broker !== cluster.self && !cluster.isLive(broker)) this.silent(broker);
       if (this.over) return;
     }
-    // Whoever has been asked may take longer.
+    // Calls in flight have their own timeout.
     const idle = [...this.left].find((shard) => !this.asked.has(shard));
     // The clock may have been set back.
     if (idle !== undefined && Math.abs(now - (this.waitingSince ?? now)) >= PATIENCE_MS)
@@ -331,7 +328,7 @@ class ScatterGather<Request, Response> implements Waiting {
     else this.route();
   }
 
-  /** Asks about all shards that somebody serves and nobody has been asked about yet. */
+  /** Calls the owners of all shards that are not covered and have no call in flight. */
   private route(): void {
     const groups = new Map<string, number[]>();
     for (const shard of this.left) {
@@ -388,14 +385,14 @@ class ScatterGather<Request, Response> implements Waiting {
     else this.end(error);
   }
 
-  /** The broker is gone. */
+  /** Abandons the calls to a broker that has died. */
   private silent(broker: string): void {
     for (const [shard, asking] of this.asked) {
       if (asking.broker !== broker) continue;
       asking.open = false;
       this.asked.delete(shard);
     }
-    this.failed(undecided(`the broker ${broker}, which was asked, is gone`));
+    this.failed(undecided(`the broker ${broker} died during the call`));
   }
 
   private noteWaiting(): void {
@@ -411,7 +408,7 @@ class ScatterGather<Request, Response> implements Waiting {
   }
 }
 
-/** A question on its way to all brokers. */
+/** A call to all brokers. */
 class Broadcast<Response> implements Waiting {
   private readonly router: Router;
   private readonly done: (answers: readonly BrokerResponse<Response>[]) => void;
@@ -475,7 +472,7 @@ function gone(broker: string): HubError {
 }
 
 function undecided(what: string): HubError {
-  return new HubError('unavailable', `${what}; look whether it was done, and try again`, {
+  return new HubError('unavailable', `${what}; check whether the operation took effect, and try again`, {
     retryAfterMs: 1000,
   });
 }

@@ -3,20 +3,20 @@ import type { Pools } from '../../core/placement/pools.ts';
 import { poolOf, withoutBroker } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
 
-/** The error for a shard that nobody serves, as far as this broker can know. */
+/** The error for a shard that has no owner, as far as this broker knows. */
 export function unserved(shard: number, cluster: Cluster): HubError {
   const pool = poolOf(poolsWithoutBrokers(cluster), shard);
   if (pool) return new HubError('unavailable', withoutBroker(pool.name), { retryAfterMs: 1000 });
   const why =
     cluster.heardSince() === Infinity
-      ? 'this broker does not reach NATS'
-      : `shard ${shard} is not served by any broker just now`;
+      ? 'this broker can not reach NATS'
+      : `shard ${shard} has no owner at the moment`;
   return new HubError('unavailable', `${why}; try again`, { retryAfterMs: 1000 });
 }
 
-/** Pools without brokers, if no live broker serves their shards or is about to take them. */
+/** The pools that have no brokers, and whose shards no live broker serves or is about to acquire. */
 export function poolsWithoutBrokers(cluster: Cluster): Pools {
-  // Without a connection, this broker can't know.
+  // Without a connection, this broker's view is stale.
   if (cluster.heardSince() === Infinity) return [];
   const staffed = new Set(cluster.members().map(({ pool }) => pool));
   const waits = (shard: number): boolean =>

@@ -13,7 +13,7 @@ import { settle } from '../owner/settlement.ts';
 import type { ShardManager } from '../shard-manager.ts';
 import type { PoisonDetector } from '../owner/poison-detector.ts';
 
-/** Connects the sessions of this broker with the owners of their mailboxes, here or elsewhere. */
+/** Binds the attachments of local sessions to the owners of their mailboxes, local or remote. */
 export class Binder {
   private readonly sessions: SessionRegistry;
   private readonly shards: ShardManager;
@@ -35,9 +35,9 @@ export class Binder {
     this.clock = clock;
   }
 
-  // ── What sessions want ───────────────────────────────────────────────────────────────────────
+  // Requests from sessions
 
-  /** Attaches the session, and tells it when an owner serves the attachment. */
+  /** Attaches the session, and notifies it when an owner serves the attachment. */
   attach(seat: Binding, session: LocalSession): void {
     const owner = this.shards.owner(seat.shard);
     if (!owner) return this.relay.attach(seat, session);
@@ -52,19 +52,19 @@ export class Binder {
     unbind(seat, owner);
   }
 
-  /** Call this when the client can take more. */
+  /** Call when the client can accept more. */
   resume(seat: Binding): void {
     resume(seat, this.shards.owner(seat.shard));
   }
 
-  /** Call this when the client wants another window. */
+  /** Call when the client has changed its window. */
   resize(seat: Binding, session: string): void {
     const owner = this.shards.owner(seat.shard);
     if (!owner) return this.relay.resize(seat, session);
     resize(seat, owner);
   }
 
-  /** Has an owner on another broker settle a lease. `done` is called when one has. */
+  /** Sends a settlement to a remote owner. `done` is called when an owner has responded. */
   settleElsewhere(
     session: LocalSession,
     shard: number,
@@ -73,15 +73,15 @@ export class Binder {
     end: number,
     done: (error: HubError | undefined) => void,
   ): void {
-    // An owner here may have taken this before it was replaced. If the session has ended since, no other owner must
-    // hear of it again.
+    // A local owner may have accepted this before it was fenced. If the session has ended since, it must not be
+    // introduced to another owner again.
     if (this.sessions.get(session.session) === session)
       this.relay.settle(session, shard, bytes, start, end, done);
   }
 
   /**
-   * Returns the leases of an ended session to their mailboxes. `counts`: they count as attempts. `ours`: the session,
-   * if it was one of this broker's clients.
+   * Requeues the tasks of an ended session. `isLost` means that they count as attempts. `local` is the session, if its
+   * client was connected to this broker.
    */
   gone(session: string, counts: boolean, ours?: LocalSession): void {
     const killer = this.trials.end(session, this.clock.now());
@@ -89,9 +89,9 @@ export class Binder {
     this.relay.gone(session, counts, ours);
   }
 
-  // ── Which owner there is ─────────────────────────────────────────────────────────────────────
+  // Ownership changes
 
-  /** An owner serves a shard here from now on. It is told who holds what, and then who is attached. */
+  /** Call when a local owner has started serving. Gives it the sessions' leases, then their attachments. */
   served(owner: Owner): void {
     this.relay.served(owner, this.sessions.values(), (settlement) => this.settleHere(owner, settlement));
     for (const [session, seat] of this.seatsIn(owner.shard)) {
@@ -100,7 +100,9 @@ export class Binder {
     }
   }
 
-  /** An owner has stopped serving. The next one must hear who is attached, and what this one has given out. */
+  /**
+   * Call when a local owner has stopped serving. Passes its attachments and leases to the relay, for the next owner.
+   */
   left({ shard, holders }: Owner): void {
     for (const [session, seat] of this.seatsIn(shard)) {
       seat.consumers = [];
@@ -108,7 +110,7 @@ export class Binder {
     }
     for (const lease of holders.told()) {
       const session = this.sessions.ours(lease.sink.session);
-      // If the session was elsewhere meanwhile and has come back, it holds what its client has said since.
+      // If the session was at another broker meanwhile and has returned, its client's later report counts.
       if (session && session === lease.sink) this.relay.hold(session, lease, session.seat(lease.attachment));
     }
     this.relay.left(shard);
@@ -119,7 +121,7 @@ export class Binder {
       for (const seat of session.seats()) if (seat.shard === shard) yield [session, seat];
   }
 
-  /** Has the owner take a settlement that was meant for one on another broker. */
+  /** Applies a settlement that was meant for a remote owner to the local one. */
   private settleHere(owner: Owner, { relayed, bytes, start, end, done }: PendingSettlement): void {
     const { session } = relayed;
     const scan = new SettlementScan();

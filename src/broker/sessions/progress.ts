@@ -12,24 +12,24 @@ import type { Progress } from '../owner/consumer.ts';
 import type { Posted, ProgressRelay } from '../rpc/progress-relay.ts';
 import type { SessionRegistry } from './registry.ts';
 
-/** Number of tasks whose latest progress is remembered, for those who look up a task. */
+/** Number of tasks whose latest progress is cached for lookups. */
 const REMEMBERED = 10_000;
-/** If reports are large, as many are remembered as fit into this many bytes. */
+/** The size limit of that cache. */
 const REMEMBERED_BYTES = 32 * 1024 * 1024;
 
-/** Receives the progress of tasks that an agent has asked for. */
+/** Receives the progress of the tasks that an agent has requested. */
 export type ProgressListener = (progress: Progress) => void;
 
 /** Access to other brokers. */
 export interface RemoteProgress {
   readonly post: ProgressRelay;
-  /** The broker that serves the mailbox, if one does. */
+  /** The broker that serves the mailbox, if any. */
   readonly brokerOf: (mailbox: string) => string | undefined;
 }
 
 /**
- * Passes progress on to whoever asked for the task: the session that published it, or if that is not connected, all
- * sessions of the requester. Best effort: only the latest progress of each task is kept, and only for a while.
+ * Fans progress out to the requester of a task: the session that published it or, if that is not connected, all
+ * sessions of the requester. Best effort: only the latest progress of each task is cached.
  */
 export class ProgressFanout {
   private readonly sessions: SessionRegistry;
@@ -52,12 +52,12 @@ export class ProgressFanout {
     this.metrics = metrics;
   }
 
-  /** Also passes progress to other brokers from now on. */
+  /** Starts relaying progress to other brokers. */
   join(elsewhere: RemoteProgress): void {
     this.elsewhere = elsewhere;
   }
 
-  /** Passes on the report of a worker. Throws HubError if it does not hold the lease. */
+  /** Publishes a worker's progress report. Throws HubError if the worker does not hold the lease. */
   report(owner: Owner, lease: Lease, session: string, update: ProgressUpdate): void {
     const slot = owner.holders.held(lease, session);
     const facts = fieldsOf(owner.state, slot);
@@ -77,7 +77,7 @@ export class ProgressFanout {
     );
   }
 
-  /** Passes progress on. `origin` is the session that published the task, or ''. */
+  /** Publishes progress. `origin` is the session that published the task, or ''. */
   pass(progress: Progress, origin: string): void {
     this.metrics.progress.add();
     // Copied, because the payload is a view of the frame that brought it.
@@ -97,10 +97,7 @@ export class ProgressFanout {
     elsewhere.post.post({ progress, origin, audience }, { everywhere: !connected && origin !== '', broker });
   }
 
-  /**
-   * Passes on progress of an unknown task to everybody in the namespace who listens. `to` must include the namespace,
-   * too.
-   */
+  /** Publishes the progress of an unknown task to all listeners in the namespace. `progress.to` must be qualified. */
   passToAll(namespace: string, progress: Progress): void {
     this.metrics.progress.add();
     this.tellAll(namespace, progress);
@@ -114,7 +111,7 @@ export class ProgressFanout {
     this.tellListeners(progress);
     if (audience === 'listeners') return;
     const publisher = origin === '' ? undefined : this.sessions.get(origin);
-    // The session's own broker gets this as well.
+    // The session's gateway broker receives this report too.
     if (publisher?.connected && !this.sessions.isHere(origin)) return;
     if (publisher?.connected) publisher.tell(progress);
     else this.tellRequester(progress.requester ?? '', progress);
@@ -125,8 +122,8 @@ export class ProgressFanout {
   }
 
   /**
-   * Tells all sessions of the requester, if their mailbox is served here. For tasks whose publisher is not known to be
-   * connected.
+   * Notifies all sessions of the requester, if their reply mailbox is served here. For tasks whose publisher is not
+   * known to be connected.
    */
   private tellRequester(requester: string, progress: Progress): void {
     const mailbox = replyMailbox(requester);
@@ -148,9 +145,7 @@ export class ProgressFanout {
     }
   }
 
-  /**
-   * Calls the listener with the progress of all tasks that the agent has asked for. The returned function ends this.
-   */
+  /** Subscribes to the progress of all tasks that the agent has requested. Returns a function that unsubscribes. */
   listen(requester: string, listener: ProgressListener): () => void {
     let listeners = this.listeners.get(requester);
     if (!listeners) this.listeners.set(requester, (listeners = new Set()));
@@ -163,7 +158,7 @@ export class ProgressFanout {
     };
   }
 
-  /** The latest progress of a task, if it is remembered. */
+  /** The latest progress of a task, if it is cached. */
   of(mailbox: string, taskId: string): Progress | undefined {
     return this.newest.get(`${mailbox}\n${taskId}`);
   }

@@ -6,33 +6,31 @@ import type { Binding } from './binding.ts';
 
 /** Number of ended sessions that are remembered. */
 const ENDED = 100_000;
-/** No incarnation comes after this one. */
+/** The recorded incarnation of a session that was closed by its client: higher than any other. */
 const GOODBYE = Infinity;
-/** How often to ask whether sessions from before the restart may still come, in milliseconds. */
+/** The polling interval for the end of the recovery grace period, in milliseconds. */
 const STRANGERS_MS = 100;
 
 /** A session in the registry: that of a client, or one stream of a protocol without sessions. */
 export interface RegisteredSession extends Sink {
-  /** Raised by each reconnect of its client. */
+  /** Incremented by each reconnect of the client. */
   readonly incarnation: number;
   readonly connected: boolean;
-  /** Whether it is connected, and has said where it is attached. */
+  /** Whether the session is connected and has reported its attachments. */
   readonly isOpen: boolean;
-  /**
-   * A later incarnation has appeared, here or at another broker, so this one is void. The session keeps what it holds.
-   */
+  /** Called when a later incarnation has appeared, here or at another broker. The session keeps its leases. */
   replaced(by: number): void;
 }
 
-/** A session whose client is connected to this broker, or was last. */
+/** A session whose client is, or last was, connected to this broker. */
 export interface LocalSession extends RegisteredSession {
-  /** For people: where the client is. */
+  /** The client's address, for display. */
   readonly peer: string;
-  /** Whether its protocol can't tell the client to go to another broker. */
+  /** Whether its protocol has no way to redirect the client. */
   readonly stays: boolean;
   /** Number of agents that it hosts. */
   readonly agents: number;
-  /** The namespace that it is in. Default: the default one. */
+  /** Default: the default namespace. */
   readonly namespace?: string;
   /** The name of the principal that it belongs to. */
   readonly principal?: string;
@@ -40,15 +38,15 @@ export interface LocalSession extends RegisteredSession {
   readonly startedAt: number;
   /** Its attachments. */
   seats(): Iterable<Binding>;
-  /** Number of tasks that it has sent and received since the last call, by shard. There are gaps. */
+  /** Number of tasks that it has sent and received since the last call, as a sparse array by shard. */
   traffic(): readonly number[];
   /** The attachment with this number. */
   seat(attachment: number): Binding | undefined;
-  /** An owner serves the attachment now, here or elsewhere. This may be repeated. */
+  /** Called when a local or remote owner serves the attachment. May be called repeatedly. */
   attached(seat: Binding): void;
-  /** Placement may have changed: attaches where the mailboxes live now. */
+  /** Attaches where the mailboxes live now, after a possible change of placement. */
   rebind(): void;
-  /** Permissions have changed: lets go of what the client is no longer allowed to have. */
+  /** Drops what the client is no longer authorized for, after a change of permissions. */
   reauthorize(): void;
   /** Asks the client to reconnect: at this address, or if it is '', elsewhere or later. */
   goAway(reason: string, deadlineMs: number, draining: boolean, address: string): void;
@@ -59,8 +57,8 @@ export interface LocalSession extends RegisteredSession {
 }
 
 /**
- * A session will not come back. `counts`: its leases count as attempts. `ours`: the session, if it was one of this
- * broker's clients.
+ * Called when a session has ended. `isLost` means that its leases count as attempts. `local` is the session, if its
+ * client was connected to this broker.
  */
 type Gone = (session: string, counts: boolean, ours: LocalSession | undefined) => void;
 
@@ -68,11 +66,11 @@ type Gone = (session: string, counts: boolean, ours: LocalSession | undefined) =
 type SessionEvents = Labelled<Counter>;
 
 /**
- * Knows which sessions there are, at this broker and at others, and which of those without a connection may still come
- * back.
+ * The sessions of this broker and those that other brokers have reported, including disconnected ones that may still
+ * resume.
  *
- * A session that is not resumed within the grace period is given up: `gone` is called, and its tasks go to others. A
- * session that a log names, but that nobody has reported, counts as lost from then on.
+ * A session that does not resume within the grace period expires: `onEnded` is called, and its tasks are requeued. A
+ * session that appears in a log but that no broker has reported counts as lost from that moment.
  */
 export class SessionRegistry {
   private readonly live = new Map<string, RegisteredSession>();
@@ -81,17 +79,17 @@ export class SessionRegistry {
   private readonly clock: Clock;
   private readonly graceMs: number;
   private readonly gone: Gone;
-  /** Runs as long as unknown sessions may be from before the restart. */
+  /** Runs while unknown sessions may be from before the restart. */
   private recoveryGrace: Timer | undefined;
   /**
-   * The last incarnations of sessions that ended recently, because connections that their clients have given up may still
-   * say hello. `GOODBYE`: the client will not come back.
+   * The last incarnations of recently ended sessions, because connections that their clients have abandoned may still
+   * send a hello. `CLOSED` if the client closed the session.
    */
   private readonly ended = new BoundedCache<number>(ENDED);
   private readonly shared: boolean;
   private readonly events: SessionEvents | undefined;
 
-  /** `shared`: other brokers have sessions, too, and this one may not have heard of them yet. */
+  /** `clustered` means that other brokers may have sessions that this one does not know yet. */
   constructor(clock: Clock, graceMs: number, shared: boolean, gone: Gone, events?: SessionEvents) {
     this.clock = clock;
     this.graceMs = graceMs;
@@ -101,7 +99,7 @@ export class SessionRegistry {
   }
 
   /**
-   * Until this time at least, unknown sessions may be from before the restart, in Unix milliseconds. Ask again then: the
+   * The recovery grace period lasts at least until this time, in Unix milliseconds. Read it again then, because the
    * clock may be set meanwhile.
    */
   get strangersUntil(): number {
@@ -125,7 +123,7 @@ export class SessionRegistry {
     return count;
   }
 
-  /** Number of connected sessions whose clients can be asked to go to another broker. */
+  /** Number of connected sessions that can be redirected to another broker. */
   get movable(): number {
     let count = 0;
     for (const [id, { stays }] of this.own) if (!stays && !this.lost.has(id)) count++;
@@ -152,8 +150,8 @@ export class SessionRegistry {
   }
 
   /**
-   * Whether the session is connected, or may still come back. If another broker may have it, it counts as lost from now
-   * on.
+   * Whether the session is connected or may still resume. An unknown session that another broker may have counts as
+   * lost from now on.
    */
   isAlive(id: string): boolean {
     if (this.live.has(id) || this.lost.has(id)) return true;
@@ -163,22 +161,21 @@ export class SessionRegistry {
     return this.shared;
   }
 
-  /** Whether the session may still say where it is attached: it is not open now, but may come back. */
+  /** Whether the session is not open, but may still resume and report its attachments. */
   isAway(id: string): boolean {
     return this.live.get(id)?.isOpen !== true && this.isAlive(id);
   }
 
   /**
-   * Whether a client may go on with this session, however long it was away. What became of its leases, their owners
-   * know.
+   * Whether a client may resume this session, however long it was away. The owners decide what becomes of its leases.
    */
   isResumable(id: string, incarnation: number): boolean {
     return !this.own.has(id) && incarnation > (this.ended.get(id) ?? -1);
   }
 
   /**
-   * A log was read. The sessions that it names, and others from that time, may come back during the grace period, unless
-   * they have said goodbye.
+   * Starts the recovery grace period after a replay. The sessions that the log names, and others from that time, may
+   * resume during it, unless they were closed.
    */
   remember(named: Iterable<string>): void {
     for (const id of named) {
@@ -213,7 +210,7 @@ export class SessionRegistry {
     if (former !== undefined && former !== session) former.replaced(session.incarnation);
   }
 
-  /** The session has lost its connection. It ends after the grace period, unless it comes back. */
+  /** Call when the session has lost its connection. It expires after the grace period, unless it resumes. */
   lose(id: string): void {
     if (this.lost.has(id)) return;
     const timer = this.clock.after(this.graceMs, () => this.end(id, true, 'expired'));
@@ -231,7 +228,7 @@ export class SessionRegistry {
     this.own.delete(id);
   }
 
-  /** Ends the session for good. `counts`: its leases count as attempts. */
+  /** Ends the session. `isLost` means that its leases count as attempts. */
   end(id: string, counts = true, how: 'closed' | 'expired' = 'closed'): void {
     const ours = this.own.get(id);
     if (ours !== undefined) this.events?.of(how).add();

@@ -8,7 +8,7 @@ import { fieldsOf } from '../owner/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import { findTaskIn, scanTasks } from './views.ts';
 
-/** Number of tasks that one turn changes, before others have theirs. */
+/** Number of tasks that one step changes before it yields. */
 const SLICE = 5000;
 
 /** Which tasks to change: those with these ids in the mailbox, or all if there are no ids. */
@@ -18,9 +18,9 @@ export interface BulkOperation {
 }
 
 /**
- * Deletes what is waiting in a mailbox: queued tasks, dead letters, or results, including those in its lanes. Nobody is
- * told, and what a worker holds stays, as does what repeats, unless it is named. `done` gets the number of deletions when
- * they are as durable as the log.
+ * Deletes the queued tasks, dead letters or results of a mailbox, including its reply queues, without notifying
+ * anybody. Leased tasks stay, and so do schedules unless they are named. `done` gets the number of deletions once they
+ * are committed.
  */
 export function purge(
   broker: Broker,
@@ -33,8 +33,8 @@ export function purge(
 }
 
 /**
- * Puts dead letters back into the mailbox that they came from, in their old order, as if they were new. `done` gets
- * their number when that is as durable as the log.
+ * Redrives dead letters to their original mailbox, in their original order, as if they were new. `done` gets their
+ * number once that is committed.
  */
 export function replay(
   broker: Broker,
@@ -43,7 +43,7 @@ export function replay(
   done: (count: number) => void,
 ): void {
   if (mailbox.startsWith(deadMailbox(''))) {
-    throw new HubError('invalid', 'mailbox: name the mailbox they came from, without "dead:"', {
+    throw new HubError('invalid', 'mailbox: name the original mailbox, without "dead:"', {
       field: 'mailbox',
     });
   }
@@ -87,7 +87,7 @@ function sweep(
     };
     step(0);
   };
-  // Results can't be looked up by the id of their task, so all of them are searched.
+  // Results are not indexed by the id of their task, so scan all of them.
   if (ids.size === 0 || mailbox.startsWith('reply:')) {
     return scanTasks({ owners: [owner] }, clock, visit, sweepFound);
   }

@@ -17,14 +17,14 @@ import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 import { cancelFound, findInLanes, isSent } from './views.ts';
 
-/** What brokers tell each other of a task that is on its way from one shard to another. No client is told this. */
+/** The outcome, between brokers only, for a task that is being migrated between shards. */
 const MOVING = CancelOutcome.UNSPECIFIED;
-/** How long to wait before a task that is moving is looked for again, in milliseconds. */
+/** The retry interval for a task that is being migrated, in milliseconds. */
 const AGAIN_MS = 50;
-/** How long a task may be moving, in milliseconds. */
+/** How long to wait for a migration, in milliseconds. */
 const PATIENCE_MS = 3000;
 
-/** What cancellations need to know about the broker. */
+/** The part of the broker that cancellations need. */
 export interface Placed {
   readonly atlas: { readonly isUntouched: boolean };
   readonly shards: { owner(shard: number): Owner | undefined };
@@ -50,7 +50,7 @@ export class Cancellations {
           done(undefined, create(CancelTaskResponseSchema, { outcome }));
         cancelHere(owners, request, (outcome) => {
           if (outcome !== CancelOutcome.NOT_FOUND) return answer(outcome);
-          // It may have been acknowledged, and not be read from the log yet.
+          // The task may have been acknowledged but not read from the log yet.
           allToEnd(owners, (error) => {
             if (error) done(error, undefined);
             else cancelHere(owners, request, answer);
@@ -82,7 +82,7 @@ export class Cancellations {
     question.ofShard(broker.shardOf(at), request, (error, response) => {
       if (error) return done(error, undefined);
       if (knows(response) || broker.atlas.isUntouched) return done(undefined, response.outcome);
-      // The task may still be on its way to where its mailbox lives now, or held where it lived before.
+      // The task may still be migrating to its mailbox's new shard, or be leased in the old one.
       question.ofAll(
         request,
         (unasked, responses) => {

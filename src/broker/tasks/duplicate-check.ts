@@ -7,7 +7,7 @@ import type { Router, ShardRpc } from '../rpc/router.ts';
 /** Number of words in the hash of a task's id. */
 const WORDS = 4;
 
-/** An owner that can say whether it knows tasks. */
+/** The part of an owner that answers whether ids are known. */
 export interface Knowing {
   knows(hash: Uint32Array): boolean;
   readonly catchUp: Pick<ReadBarrier, 'toEnd'>;
@@ -19,9 +19,9 @@ interface Asked {
 }
 
 /**
- * Asks owners whether they know tasks, on whichever broker they are. Questions from the same turn of the event loop are
- * sent together. This is only for tasks that are about to be refused, because an owner has to read to the end of its
- * log before it can say that it does not know one.
+ * Asks local or remote owners whether task ids are in their deduplication windows. Queries from the same tick are
+ * batched. Use it only for tasks that are about to be refused, because an owner must read to the end of its log before
+ * it can report an id as unknown.
  */
 export class DuplicateCheck {
   private readonly clock: Clock;
@@ -45,7 +45,7 @@ export class DuplicateCheck {
     );
   }
 
-  /** The answers are in the order of the hashes. */
+  /** The results are in the order of the hashes. */
   ask(shard: number, hashes: Uint32Array, answer: Done<readonly boolean[]>): void {
     const waiting = this.asked.get(shard);
     if (waiting) {

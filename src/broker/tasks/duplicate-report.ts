@@ -7,10 +7,10 @@ import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
 
-/** How long an acknowledgement waits for the owner's answer, in milliseconds. */
+/** How long an acknowledgement waits for the owner's response, in milliseconds. */
 const TIMEOUT_MS = 1000;
 
-/** Asks the owner of a shard, on whichever broker it is, which entries of a record it dropped as duplicates. */
+/** Asks the local or remote owner of a shard which entries of a record it dropped as duplicates. */
 export class DuplicateChecks {
   private readonly router: Router;
   private readonly question: ShardRpc<StoredEntries, readonly DuplicateStatus[]>;
@@ -33,7 +33,7 @@ export class DuplicateChecks {
 
   /**
    * Calls `done` once, with the status of each entry. The list is empty if the shard has no owner, or if the owner is
-   * too slow or of a version that can't answer.
+   * too slow or too old to respond.
    */
   check(shard: number, entries: StoredEntries, done: (statuses: readonly DuplicateStatus[]) => void): void {
     if (!this.hasOwner(shard)) return done([]);

@@ -8,16 +8,16 @@ import type { Owner } from '../owner/owner.ts';
 import type { Serving } from './views.ts';
 import { findTaskIn } from './views.ts';
 
-/** What is known about a task that an agent has answered by id, without a lease. */
+/** The state of a task that an agent settles by id, without a lease. */
 export type Asked =
-  /** It was delivered without a lease, and its last result has not come. */
+  /** It was delivered without a lease, and its final result is pending. */
   | { readonly state: 'awaited'; readonly owner: Owner; readonly awaited: Awaited }
-  /** It is in its mailbox, or somebody holds it. */
+  /** It is queued or leased. */
   | { readonly state: 'live'; readonly owner: Owner; readonly slot: number }
-  /** It has ended with this outcome. 0: the outcome is unknown, or not in the log yet. */
+  /** It has ended with this outcome; 0 if the outcome is unknown or uncommitted. */
   | { readonly state: 'ended'; readonly outcome: number };
 
-/** Who asked for a task, and how. */
+/** The reply address of a task. */
 export interface Requester {
   readonly requester: string;
   /** The session that published it, or ''. */
@@ -28,8 +28,8 @@ export interface Requester {
 }
 
 /**
- * Finds the task in this mailbox that an answer by id is for. The mailbox must be served here. Returns `undefined` if
- * no such task is known there.
+ * Finds the task that a result without a lease refers to. The mailbox must be served here. Returns `undefined` if it
+ * has no such task.
  */
 export function askedIn(broker: Serving, mailbox: string, id: string): Asked | undefined {
   const owner = broker.servedHere(mailbox);
@@ -49,16 +49,16 @@ export function askedIn(broker: Serving, mailbox: string, id: string): Asked | u
 }
 
 /**
- * Whether an answer from this executor ends the task in this mailbox. In a broadcast, every agent has a copy, and an
- * executor with another name does not tell whose copy has ended.
+ * Whether a result from this executor ends the task in this mailbox. Every agent has its own copy of a broadcast, so a
+ * result from an executor with another name does not identify the copy.
  */
 export function endsTask(owner: Owner, mailbox: string, id: string, executor: string): boolean {
   return executor === bareName(mailbox) || !findTaskIn([owner], broadcastBeside(mailbox), id);
 }
 
 /**
- * Ends a live task because an agent has answered it by id, without a lease. Whoever holds it is told to stop. Call
- * `Owner.settled` afterwards. Returns false if its end was already decided.
+ * Ends a live task with a result that names it by id, and aborts its holder. Call `Owner.settled` afterwards. Returns
+ * false if the task has already ended.
  */
 export function answer(
   { holders, endings }: Owner,
@@ -78,12 +78,13 @@ export function answer(
 /** Where a task was delivered without a lease. */
 export interface Place {
   readonly mailbox: string;
-  /** Whether its result has come. */
+  /** Whether its result has arrived. */
   readonly answered: boolean;
 }
 
 /**
- * Finds where a task with this id was delivered without a lease, in this namespace. Prefers one that awaits its result.
+ * Finds where a task with this id was delivered without a lease, in this namespace. Prefers one whose result is
+ * pending.
  */
 export function placeIn(owners: readonly Owner[], namespace: string, id: string): Place | undefined {
   const fits = (mailbox: string): boolean => isIn(namespace, mailbox);
@@ -98,7 +99,7 @@ export function placeIn(owners: readonly Owner[], namespace: string, id: string)
   return undefined;
 }
 
-/** Who asked for the task, unless it has ended. */
+/** The reply address of the task, unless it has ended. */
 export function requesterOf(asked: Asked): Requester | undefined {
   if (asked.state === 'awaited') {
     const { requester, mailbox, type } = asked.awaited;

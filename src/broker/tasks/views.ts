@@ -37,12 +37,12 @@ export interface Searched {
   readonly owners: readonly Owner[];
 }
 
-/** What is known about tasks outside their shard. */
+/** The information about tasks that is kept outside their shard. */
 export interface Beside {
   readonly progress: Pick<ProgressFanout, 'of'>;
 }
 
-/** Number of slots that a search looks at before others have their turn. */
+/** Number of slots that a search scans before it yields. */
 const SLICE = 20_000;
 
 const CAPABILITY = capabilityMailbox('');
@@ -77,8 +77,8 @@ export function findTaskIn(owners: readonly Owner[], mailbox: string, id: string
 }
 
 /**
- * {@link findTaskIn}, however its capability was split when the task came: a task that is held when the placement rules
- * change stays in its former lane.
+ * Like {@link findTaskIn}, in all possible partitions of a capability: a task that is leased when the placement rules
+ * change stays in its former partition.
  */
 export function findInLanes(owners: readonly Owner[], mailbox: string, id: string): Found | undefined {
   let ended = findTaskIn(owners, mailbox, id);
@@ -88,7 +88,7 @@ export function findInLanes(owners: readonly Owner[], mailbox: string, id: strin
   for (const name of [whole, ...lanes]) {
     const found = findTaskIn(owners, name, id);
     if (!found || !('slot' in found)) ended ??= found;
-    // A publisher may have used the name of a lane.
+    // A publisher may have addressed the name of a partition directly.
     else if (fieldsOf(found.owner.state, found.slot).to === whole) return found;
   }
   return ended;
@@ -107,7 +107,7 @@ export function isSent(owners: readonly Owner[], mailbox: string, id: string): b
   );
 }
 
-/** The mailbox that this one is a part of, if its capability is split, or belongs to. */
+/** The routing key of the mailbox, without a partition suffix. */
 function wholeOf(mailbox: string): string {
   const of = routingKey(mailbox);
   return laneOf(of)?.base ?? of;
@@ -126,11 +126,11 @@ export interface Wanted {
   readonly id: string;
   /** Whether the task may be in this mailbox. */
   readonly fits: (mailbox: string) => boolean;
-  /** The search ends after this many. */
+  /** The maximum number of results. */
   readonly most: number;
 }
 
-/** Finds live tasks by id. Looks at all tasks of all shards, a slice at a time. */
+/** Finds live tasks by id. Scans all tasks of all shards, in slices. */
 export function searchTasks(
   broker: Searched,
   clock: Clock,
@@ -156,14 +156,14 @@ export function searchTasks(
       results.push({ owner, slot, order: tasks.order[slot]!, tag: tasks.tag[slot]! });
       return results.length < most;
     },
-    // Some may have ended since, and their slots may belong to others.
+    // Some tasks may have ended since, and their slots may have been reused.
     () => found(results.filter(({ owner, slot, order, tag }) => owner.state.find(order, tag) === slot)),
   );
 }
 
 /**
- * Calls `visit` for every task, shard by shard, until it returns false, and then `done`. Other events are handled in
- * between, so tasks that come or go meanwhile may be missed.
+ * Calls `visit` for every task, shard by shard, until it returns false, and then calls `done`. Yields to the event loop
+ * in between, so tasks that arrive or end meanwhile may be missed.
  */
 export function scanTasks(
   broker: Searched,
@@ -202,7 +202,7 @@ export function cancelFound(
   if (!cancelled) answer(CancelOutcome.TOO_LATE);
 }
 
-/** A task, as the API shows it. `whole`: with its content. */
+/** The API's view of a task that was found, including the task itself if `withContent`. */
 export function viewTask(
   broker: Beside,
   found: Found,
@@ -217,7 +217,7 @@ export function viewTask(
   return { id, mailbox, state: endedState(found.outcome), shard: owner.shard };
 }
 
-/** The result of a task that was found, if it is kept. That of a dead letter says why it was given up. */
+/** The kept result of a task that was found, or the failure of a dead letter. */
 export function resultOf(found: Found): Result | undefined {
   const { state } = found.owner;
   if (!('slot' in found)) return found.kept === undefined ? undefined : keptResult(state, found.kept);
@@ -244,7 +244,7 @@ function keptResult({ tasks, batches }: ShardState, slot: number): Result {
   return fromBinary(ResultSchema, entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
 }
 
-/** A task that is live, dead, or has a kept result, as the API shows it. `whole`: with its content. */
+/** The API's view of a live task, a dead letter or a kept result, including the task itself if `withContent`. */
 export function viewSlot(broker: Beside, owner: Owner, slot: number, now: number, whole: boolean): TaskView {
   const { state } = owner;
   const { tasks } = state;

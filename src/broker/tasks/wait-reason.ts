@@ -11,7 +11,7 @@ import type { Owner } from '../owner/owner.ts';
 /** What a task is waiting for, as the API shows it. */
 type Wait = MessageInitShape<typeof TaskWaitSchema>;
 
-/** Tasks ahead of it are counted up to this number. */
+/** The limit for counting the tasks ahead. */
 const MOST_AHEAD = 100_000;
 
 /** What a live task is waiting for; `undefined` for a dead letter. */
@@ -49,12 +49,12 @@ export function waitOf(owner: Owner, slot: number, now: number): Wait | undefine
   };
 }
 
-/** What a queued or delayed task is waiting for. Cheap enough to be asked for each task of a list. */
+/** What a queued or delayed task is waiting for. Cheap enough to call for each task of a list. */
 export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
   const { state, ready, subscriptions } = owner;
   const { tasks, types } = state;
   if (tasks.notBefore[slot]! > now && !ready.has(slot))
-    // What came from another cluster brings its attempts along, but was never delivered here.
+    // An imported task has attempts, but no deliveries in this cluster.
     return tasks.deliveries[slot]! + tasks.attempts[slot]! > 0 ? WaitCause.BACKOFF : WaitCause.DELAY;
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   if (workers.length === 0) return WaitCause.NO_WORKER;
@@ -69,7 +69,7 @@ export function causeOf(owner: Owner, slot: number, now: number): WaitCause {
   return owner.starved ? WaitCause.LOG : WaitCause.TURN;
 }
 
-/** How long the mailbox of a task delivers nothing because of its throttle, in milliseconds. */
+/** How long the throttle of the task's mailbox blocks deliveries, in milliseconds. */
 function throttledFor(owner: Owner, slot: number, now: number): number {
   if (!owner.dispatcher.delivers(now)) return 0;
   return owner.throttling.gate(owner.state.tasks.mailbox[slot]!)?.wait() ?? 0;

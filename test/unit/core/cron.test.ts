@@ -61,7 +61,7 @@ test.each([
   ['61 * * * *', 'UTC', 'cron', 'Invalid value for minute: 61'],
   ['? ? * * *', 'UTC', 'cron', 'five fields'],
   ['2027-01-01T00:00:00', 'UTC', 'cron', 'five fields'],
-  ['0 0 30 2 *', 'UTC', 'cron', 'does not come in the next ten years'],
+  ['0 0 30 2 *', 'UTC', 'cron', 'has no occurrence in the next ten years'],
   [`${'1,'.repeat(200)}1 * * * *`, 'UTC', 'cron', 'five fields'],
   ['0 7 * * *', 'Europe/Entenhausen', 'time_zone', 'Europe/Berlin'],
 ])('%j in %s is refused, with the reason', (cron, timeZone, part, reason) => {
