@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { significant } from '../src/cli/format.ts';
@@ -7,12 +6,12 @@ import { churns } from '../test/support/churn.ts';
 const BROKERS = 100;
 const AGENTS = 1_000_000;
 const TASKS_PER_SECOND = 1_000_000;
-const PULSES_PER_SECOND = 2;
-/** How busy a core may be at most, to leave room for bursts. */
+const HEARTBEATS_PER_SECOND = 2;
+/** The maximum utilization of a core, which leaves room for bursts. */
 const BUSY = 0.6;
 const MIB = 2 ** 20;
 
-/** The figures of the model, and where they come from. */
+/** The inputs of the model, and their sources. */
 interface Costs {
   /** The brokers' CPU time for a task, in microseconds. */
   readonly taskUs: number;
@@ -23,9 +22,9 @@ interface Costs {
   /** Memory of an attached agent, and of an idle broker. */
   readonly agentBytes: number;
   readonly brokerBytes: number;
-  /** CPU time for a pulse from another broker, at the broker and at NATS, in microseconds. */
-  readonly pulseUs: number;
-  readonly pulseNatsUs: number;
+  /** CPU time for a heartbeat from another broker, at the broker and at NATS, in microseconds. */
+  readonly heartbeatUs: number;
+  readonly heartbeatNatsUs: number;
   readonly from: readonly string[];
 }
 
@@ -34,7 +33,7 @@ interface Spread {
   readonly brokersUs: number;
   readonly natsUs: number;
   readonly messages: number;
-  readonly rest?: {
+  readonly rest: {
     readonly received: number;
     readonly sent: number;
     readonly brokersMs: number;
@@ -43,47 +42,41 @@ interface Spread {
   };
 }
 
-async function measured<T>(name: string): Promise<{ raw: T; date: string; machine: string } | undefined> {
+async function measured<T>(name: string): Promise<{ raw: T; date: string; machine: string }> {
   const file = new URL(`../docs/benchmarks/${name}.json`, import.meta.url);
-  return existsSync(file)
-    ? (JSON.parse(await readFile(file, 'utf8')) as { raw: T; date: string; machine: string })
-    : undefined;
+  return JSON.parse(await readFile(file, 'utf8')) as { raw: T; date: string; machine: string };
 }
 
-const cluster = await measured<{ readonly spread?: readonly Spread[] }>('cluster');
+const cluster = await measured<{ readonly spread: readonly Spread[] }>('cluster');
 const memory = await measured<{ readonly agent: { readonly rss: number } }>('memory');
-const spread = cluster?.raw.spread ?? [];
-const widest = spread.at(-1);
+const { spread } = cluster.raw;
+const largest = spread.at(-1)!;
 
 const costs: Costs = {
-  taskUs: widest?.brokersUs ?? 15,
-  natsUs: widest?.natsUs ?? 3,
-  messages: widest?.messages ?? 0.05,
-  agentBytes: memory?.raw.agent.rss ?? 2048,
-  brokerBytes: widest?.rest?.rssBytes ?? 160 * MIB,
-  pulseUs: 50,
-  pulseNatsUs: 5,
+  taskUs: largest.brokersUs,
+  natsUs: largest.natsUs,
+  messages: largest.messages,
+  agentBytes: memory.raw.agent.rss,
+  brokerBytes: largest.rest.rssBytes,
+  heartbeatUs: 50,
+  heartbeatNatsUs: 5,
   from: [
-    widest === undefined
-      ? 'CPU and messages of a task, memory of a broker: **assumed**, since `make bench ONLY=cluster` was not run for this version'
-      : `CPU and messages of a task, memory of a broker: [measured](benchmarks/cluster.md) with ${widest.brokers} brokers on ${cluster!.machine}, ${cluster!.date}`,
-    memory === undefined
-      ? 'memory of an agent: **assumed**'
-      : `memory of an agent (resident, in a session it shares): [measured](benchmarks/memory.md), ${memory.date}`,
-    'a pulse of another broker: 50 µs to read at a broker, 5 µs to pass on at NATS, **assumed** from the cost of JSON of some kB',
+    `CPU time and messages per task, and the memory of a broker: [measured](benchmarks/cluster.md) with ${largest.brokers} brokers on ${cluster.machine}, ${cluster.date}`,
+    `Resident memory per agent in a shared session: [measured](benchmarks/memory.md), ${memory.date}`,
+    'A heartbeat from another broker: 50 µs at the receiving broker and 5 µs at NATS, **assumed** from the cost of a few kB of JSON',
   ],
 };
 
 /** What a cluster of `brokers` needs, according to the model. */
 function model(brokers: number, agents: number, tasksPerSecond: number) {
-  const heard = PULSES_PER_SECOND * brokers;
-  const pulseShare = (heard * costs.pulseUs) / 1e6;
+  const received = HEARTBEATS_PER_SECOND * brokers;
+  const heartbeatShare = (received * costs.heartbeatUs) / 1e6;
   return {
-    coreShare: (tasksPerSecond * costs.taskUs) / 1e6 / brokers + pulseShare,
-    pulseShare,
-    natsCores: (tasksPerSecond * costs.natsUs) / 1e6 + (heard * brokers * costs.pulseNatsUs) / 1e6,
+    coreShare: (tasksPerSecond * costs.taskUs) / 1e6 / brokers + heartbeatShare,
+    heartbeatShare,
+    natsCores: (tasksPerSecond * costs.natsUs) / 1e6 + (received * brokers * costs.heartbeatNatsUs) / 1e6,
     natsMessages: tasksPerSecond * costs.messages,
-    pulseMessages: heard * brokers,
+    heartbeatMessages: received * brokers,
     memoryMiB: (costs.brokerBytes + (agents / brokers) * costs.agentBytes) / MIB,
   };
 }
@@ -97,7 +90,7 @@ function modelTable(): string {
   const rows = [1, 8, 25, BROKERS, 200].map((brokers) => {
     const tasks = (TASKS_PER_SECOND / BROKERS) * brokers;
     const agents = (AGENTS / BROKERS) * brokers;
-    const { coreShare, pulseShare, natsCores, natsMessages, pulseMessages, memoryMiB } = model(
+    const { coreShare, heartbeatShare, natsCores, natsMessages, heartbeatMessages, memoryMiB } = model(
       brokers,
       agents,
       tasks,
@@ -107,10 +100,10 @@ function modelTable(): string {
       significant(agents),
       significant(tasks),
       `${significant(coreShare * 100)} %`,
-      `${significant(pulseShare * 100)} %`,
+      `${significant(heartbeatShare * 100)} %`,
       significant(natsCores),
       significant(natsMessages),
-      significant(pulseMessages),
+      significant(heartbeatMessages),
       significant(memoryMiB),
     ];
   });
@@ -119,56 +112,35 @@ function modelTable(): string {
       'brokers',
       'agents',
       'tasks/s',
-      'core of a broker',
-      '… of it for pulses',
-      'cores of NATS',
+      'CPU per broker',
+      'of which heartbeats',
+      'NATS cores',
       'NATS messages/s for tasks',
-      '… for pulses',
-      'memory of a broker, MiB',
+      'NATS messages/s for heartbeats',
+      'memory per broker, MiB',
     ],
     rows,
   );
 }
 
-/** Compares the model with what was measured with few brokers. */
+/** Compares the model with the measurements of small idle clusters. */
 function checkTable(): string {
-  const rows = spread.flatMap(({ brokers, rest }) => {
-    if (rest === undefined) return [];
-    const { pulseShare } = model(brokers, 0, 0);
-    return [
-      [
-        `${brokers}`,
-        significant(rest.sent),
-        significant(PULSES_PER_SECOND * brokers * brokers),
-        significant(rest.brokersMs / brokers),
-        significant(pulseShare * 1000),
-      ],
-    ];
-  });
-  if (rows.length === 0)
-    return 'There is nothing to check it against yet: `make bench ONLY=cluster` measures 1, 2, 4 and 8 brokers, and writes this page again.';
-  return [
-    'At rest. What was measured holds everything that brokers do when nobody asks for anything, the model only pulses: it must not say more than was measured.',
-    table(
-      [
-        'brokers',
-        'messages/s from NATS, measured',
-        'pulses/s, model',
-        'CPU of a broker, ms/s, measured',
-        'of it pulses, model',
-      ],
-      rows,
-    ),
-    table(
-      ['brokers', 'CPU of brokers, µs a task', 'CPU of NATS, µs a task', 'NATS messages a task'],
-      spread.map(({ brokers, brokersUs, natsUs, messages }) => [
-        `${brokers}`,
-        significant(brokersUs),
-        significant(natsUs),
-        significant(messages),
-      ]),
-    ),
-  ].join('\n\n');
+  return table(
+    [
+      'brokers',
+      'messages/s from NATS, measured',
+      'heartbeats/s, model',
+      'CPU per broker, ms/s, measured',
+      'CPU for heartbeats, ms/s, model',
+    ],
+    spread.map(({ brokers, rest }) => [
+      `${brokers}`,
+      significant(rest.sent),
+      significant(HEARTBEATS_PER_SECOND * brokers * brokers),
+      significant(rest.brokersMs / brokers),
+      significant(model(brokers, 0, 0).heartbeatShare * 1000),
+    ]),
+  );
 }
 
 function churnTable(shards: number): string {
@@ -183,73 +155,71 @@ function churnTable(shards: number): string {
     `${Math.max(...steps.map(({ uneven }) => uneven))}`,
   ]);
   return table(
-    [
-      `${shards} shards`,
-      'changes',
-      'shards moved',
-      'least possible',
-      'most at once',
-      'most to one broker',
-      'unevenness',
-    ],
+    [`${shards} shards`, 'changes', 'shards moved', 'minimum', 'max at once', 'max per broker', 'imbalance'],
     rows,
   );
 }
 
 const { coreShare, memoryMiB } = model(BROKERS, AGENTS, TASKS_PER_SECOND);
-const needed = Math.ceil((TASKS_PER_SECOND * costs.taskUs) / 1e6 / (BUSY - model(BROKERS, 0, 0).pulseShare));
+const needed = Math.ceil(
+  (TASKS_PER_SECOND * costs.taskUs) / 1e6 / (BUSY - model(BROKERS, 0, 0).heartbeatShare),
+);
 
-const page = `# How far it scales
+const page = `# Scalability
 
 <!-- Written by tools/generate-scale-docs.ts from docs/benchmarks and the code; make generate writes it again. -->
 
-Nobody has run a hundred brokers on the machine that this repository is tested on. This page says what a hundred would need, by
-a model that is small enough to argue with, from what was measured with few, and what the assignment of shards does with a
-hundred, which is computed by the code itself.
+No cluster of ${BROKERS} brokers has been run. This page estimates its resources with a simple model, based on measurements of
+small clusters, and shows how the shard assignment code behaves at that size.
 
-## The model
+## Model
 
-- **CPU.** A task costs its brokers the same wherever they are: the edge that takes it, the owner that hands it out, the edge of its
-  worker. A broker is one process and uses one core; it should be at most ${BUSY * 100} % busy.
-- **NATS.** Tasks travel in batches, so messages per task fall as load rises. Each broker is heard by each,
-  ${PULSES_PER_SECOND} times a second (\`cluster.pulseMs\`): ${PULSES_PER_SECOND} N² messages a second.
-- **Memory.** Agents are spread evenly, and cost their broker what an attached agent costs; queued tasks come on top, up to
+- **CPU.** A task has a fixed cost, wherever its publisher's gateway broker, its shard owner and its worker's gateway broker run.
+  A broker is one process and uses one core, which should be at most ${BUSY * 100} % busy.
+- **NATS.** Tasks travel in batches, so messages per task fall as load rises. Every broker receives the heartbeats of every
+  broker ${HEARTBEATS_PER_SECOND} times per second (\`cluster.pulseMs\`), which makes ${HEARTBEATS_PER_SECOND} N² messages per second.
+- **Memory.** Agents are spread evenly over the brokers. Queued tasks need additional memory, up to
   \`limits.memoryHighWaterBytes\`.
-- **Shards.** A shard has one owner: there must be as many shards as brokers, better four times as many, and one shard is never faster
-  than one core. One capability that is busier than that is split with \`spread\` in its placement rule.
-- Not in the model: TLS, large payloads, the network between machines, replicas of JetStream (a record costs NATS as often as there
-  are replicas; beyond some hundred streams, three servers are not enough), and machines that share their cores with others.
+- **Shards.** A shard has one owner, and can use at most one core. Configure at least as many shards as brokers, preferably four
+  times as many. Partition a capability that needs more than one core with \`spread\` in its placement rule.
+- **Not modelled:** TLS, large payloads, the network, cores shared with other programs, and JetStream replicas. Each replica
+  repeats the cost of a record for NATS, and three servers are not enough for more than a few hundred streams.
 
-Where the figures are from:
+Inputs:
 
 ${costs.from.map((line) => `- ${line}.`).join('\n')}
 
+## Estimates
+
 ${modelTable()}
 
-So ${BROKERS} brokers with ${significant(AGENTS)} agents and ${significant(TASKS_PER_SECOND)} tasks a second are ${significant(coreShare * 100)} % busy each, and hold ${significant(memoryMiB)} MiB before
-anything is queued; ${needed} would carry the same tasks at ${BUSY * 100} %. Pulses grow with the square of the brokers: at ${BROKERS} they are
-${significant(model(BROKERS, 0, 0).pulseShare * 100)} % of a core of each broker; beyond 300, raise \`cluster.pulseMs\` and \`cluster.deadAfterMs\` together, and accept that a dead
-broker is noticed later.
+With ${significant(AGENTS)} agents and ${significant(TASKS_PER_SECOND)} tasks per second, each of ${BROKERS} brokers is ${significant(coreShare * 100)} % busy and uses ${significant(memoryMiB)} MiB without a
+backlog. At ${BUSY * 100} % utilization, ${needed} brokers would carry the same tasks. Heartbeat traffic grows with the square of the number of
+brokers. Beyond 300 brokers, raise \`cluster.pulseMs\` and \`cluster.deadAfterMs\` together, at the price of slower failure detection.
 
-## Beside what was measured
+## Comparison with measurements
+
+The measurements include all work of idle brokers, and the model only their heartbeats, so the model must not exceed them.
 
 ${checkTable()}
 
-## A hundred brokers that come and go
+## Shard assignment with ${BROKERS} brokers
 
-Computed by \`assign\`, which decides who owns what in every cluster; what it promises in each of these is asserted by
-\`test/unit/core/shard/churn.test.ts\`. _Least possible_: shards whose broker is gone or drains, and those without which the numbers of shards
-would differ by more than one. _Most at once_ is the size of the storm: so many logs are replayed at the same time, at most
-_most to one broker_ of them by the same one.
+The tables are computed by \`assign\`, the function that assigns shards in every cluster. Its guarantees in these scenarios are
+asserted by \`test/unit/core/shard/churn.test.ts\`.
+
+- **Minimum**: the shards whose broker has left or is draining, plus those that must move to keep the shard counts of any two
+  brokers within one of each other. **Imbalance** is the largest such difference.
+- **Max at once**: how many logs are replayed at the same time. **Max per broker**: how many of them by one broker.
 
 ${churnTable(256)}
 
 ${churnTable(1024)}
 
-No shard moves that need not. When a zone dies, its shards are spread over all brokers that are left, so that each has a few logs to
-replay; when it comes back, they move in hand-overs, each a pause of milliseconds for one shard
-([measured](benchmarks/moves.md)). In a rolling update a shard moves about twice: away from the broker that drains, and to the one that
-is new, towards which \`assign\` leans.
+No shard moves unnecessarily. When a zone fails, its shards are spread over all remaining brokers, so each replays only a few
+logs. When the zone returns, shards move back in planned handovers, each with a [short pause](benchmarks/moves.md) for one
+shard. In a rolling update a shard moves about twice: away from the draining broker, and to a new one, because \`assign\` prefers
+newer versions.
 `;
 
 const folder = join(process.argv[2] ?? '.', 'docs');

@@ -20,7 +20,7 @@ interface Answer {
   readonly error?: string;
 }
 
-/** A process of the benchmark: the broker, the bare peer, or the one that makes the load. */
+/** A process of the benchmark: the broker, the bare server, or the load generator. */
 export class Child<Interface extends Calls<Interface>> {
   private readonly process: ChildProcess;
   private readonly waiting = new Map<
@@ -75,7 +75,7 @@ export class Child<Interface extends Calls<Interface>> {
   }
 }
 
-/** Offers these functions to the parent process, and ends when it does. */
+/** Offers these functions to the parent process, and exits when the parent disconnects. */
 export function answer<Interface extends Calls<Interface>>(
   calls: Interface,
   end: () => Promise<void> | void = () => {},

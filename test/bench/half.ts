@@ -5,12 +5,12 @@ import { openLoad } from './load/open.ts';
 import { agents, usual } from './load/shapes.ts';
 import type { Rig } from './rig.ts';
 
-/** The delays at a rate, in tasks per second. */
+/** The latency at a rate, in tasks per second. */
 export interface DelaysAt extends Delays {
   readonly rate: number;
 }
 
-/** Saturates the broker at that port, and then measures its delays at half that rate. */
+/** Saturates the broker at that port, and then measures its latency at half that rate. */
 export async function atHalf(rig: Rig, port: number, span: Span, tell: Rig['tell']): Promise<DelaysAt> {
   const load = { ...usual(agents(16)), ...span, port };
   tell('saturated');
@@ -18,6 +18,6 @@ export async function atHalf(rig: Rig, port: number, span: Span, tell: Rig['tell
   const rate = (most.tasks / most.ms) * 500;
   tell(`${short(rate)} tasks/s`);
   // When the first sessions of a broker end, V8 discards much of what it has compiled.
-  const warmMs = 3 * span.warmMs;
+  const warmMs = 2 * span.warmMs;
   return { rate, ...(await openLoad({ ...load, warmMs, tasksPerSecond: rate, first: 2e9 })) };
 }

@@ -1,25 +1,8 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, statfsSync } from 'node:fs';
-
-const RAM_DISK = '/dev/shm';
-/** What the log of a saturated broker may take. Containers have much less. */
-const RAM_BYTES = 2 ** 31;
-
-/** Runs `use` with a new folder on a RAM disk. Does nothing if the machine has none with enough room. */
-export async function onRamDisk(use: (folder: string) => Promise<unknown>): Promise<void> {
-  const disk = existsSync(RAM_DISK) ? statfsSync(RAM_DISK) : undefined;
-  if (!disk || disk.bavail * disk.bsize < RAM_BYTES) return;
-  const folder = mkdtempSync(`${RAM_DISK}/agenthub-`);
-  try {
-    await use(folder);
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
-}
+import { existsSync, readFileSync } from 'node:fs';
 
 /**
- * Begins to watch the host of a virtual machine. The function that it returns gives the part of the processors' time
- * since then that the host gave to others although this machine wanted to run. Such pauses are in every measured delay.
- * Zero where the system doesn't say.
+ * Starts measuring CPU steal. The returned function gives the share of CPU time that the hypervisor has withheld from this
+ * machine since then, or zero if the system does not report it. Such pauses are part of every measured latency.
  */
 export function watchHost(): () => number {
   const before = processorTime();
@@ -33,7 +16,7 @@ export function watchHost(): () => number {
 function processorTime(): { readonly all: number; readonly withheld: number } {
   if (!existsSync('/proc/stat')) return { all: 0, withheld: 0 };
   const [line = ''] = readFileSync('/proc/stat', 'utf8').split('\n');
-  // user, nice, system, idle, iowait, irq, softirq, steal; the guests after them are in user and nice already.
+  // user, nice, system, idle, iowait, irq, softirq, steal; the guest fields that follow are included in user and nice.
   const times = line.trim().split(/\s+/).slice(1, 9).map(Number);
   return { all: times.reduce((sum, time) => sum + time, 0), withheld: times[7] ?? 0 };
 }

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { cpus, release, totalmem, type } from 'node:os';
+import { cpus, release as osRelease, totalmem, type } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
@@ -20,35 +20,37 @@ import { memory } from './measure/memory.ts';
 import { moves } from './measure/moves.ts';
 import { native } from './measure/native.ts';
 import { rate } from './measure/rate.ts';
+import { release } from './measure/release.ts';
 import { workers } from './measure/workers.ts';
 import { safety } from './measure/safety.ts';
-import type { Circumstances, Report, Target } from './report.ts';
-import { page, targets } from './report.ts';
+import type { Circumstances, Report, Result } from './report.ts';
+import { page, resultTable } from './report.ts';
 import { Rig } from './rig.ts';
 
 /** The measurements by name, in the order in which they run. */
 const MEASUREMENTS: Readonly<
   Record<string, { readonly title: string; readonly run: (rig: Rig) => Promise<Report> }>
 > = {
-  native: { title: 'Throughput of native sessions', run: native },
-  eventbus: { title: 'Calls of the event bus', run: eventbus },
-  latency: { title: 'Latency of one task', run: latency },
+  release: { title: 'Comparison with the latest release', run: release },
+  eventbus: { title: 'Unary publishes on the event bus', run: eventbus },
+  native: { title: 'Session throughput', run: native },
+  latency: { title: 'Single-task latency', run: latency },
   rate: { title: 'Latency under load', run: rate },
-  safety: { title: 'What metrics, access control and encryption cost', run: safety },
-  attacks: { title: 'Honest clients beside attacks', run: attacks },
-  memory: { title: 'Memory', run: memory },
-  crowd: { title: 'Very many agents and tasks', run: crowd },
-  fleet: { title: 'Busy agents that come and go', run: fleet },
-  growth: { title: 'Cost by number of agents and tasks', run: growth },
-  cluster: { title: 'Brokers on NATS', run: cluster },
-  durable: { title: 'Times with a log in NATS', run: durable },
-  workers: { title: 'Several workers in a pod', run: workers },
-  moves: { title: 'Shards that change their owner', run: moves },
-  elections: { title: 'A NATS server that dies', run: elections },
-  compare: { title: 'AgentHub beside JetStream, RabbitMQ and BullMQ', run: compare },
+  safety: { title: 'Overhead of access control, TLS, tracing and metrics', run: safety },
+  attacks: { title: 'Latency under attack', run: attacks },
+  memory: { title: 'Memory usage', run: memory },
+  crowd: { title: 'Latency with many agents and a large backlog', run: crowd },
+  fleet: { title: 'Event loop stalls with many busy agents', run: fleet },
+  growth: { title: 'CPU per task by number of agents and backlog', run: growth },
+  cluster: { title: 'Clusters on JetStream', run: cluster },
+  durable: { title: 'Latency and recovery on JetStream', run: durable },
+  workers: { title: 'Several broker processes in a pod', run: workers },
+  moves: { title: 'Shard moves and broker failover', run: moves },
+  elections: { title: 'NATS server failover', run: elections },
+  compare: { title: 'Comparison with JetStream, RabbitMQ and BullMQ', run: compare },
 };
 
-/** Not part of `make bench`, but of `make bench-compare`, as it needs what tools/compare/install.sh installs. */
+/** Run by `make bench-compare` only, because it needs the servers that tools/compare/install.sh installs. */
 const APART = 'compare';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
@@ -78,11 +80,12 @@ async function main(): Promise<void> {
     values.only === '' ? Object.keys(MEASUREMENTS).filter((name) => name !== APART) : values.only.split(',');
   const unknown = names.find((name) => !(name in MEASUREMENTS));
   if (unknown !== undefined) {
-    console.error(`There is no measurement ${unknown}: ${USAGE}`);
+    console.error(`Unknown measurement ${unknown}. Usage: ${USAGE}`);
     process.exitCode = 2;
     return;
   }
   const out = values.out ?? (values.quick || values.match !== '' ? undefined : PUBLISHED);
+  if (out !== undefined) mkdirSync(out, { recursive: true });
   mkdirSync(values.folder, { recursive: true });
   const folder = mkdtempSync(join(values.folder, 'run-'));
   try {
@@ -90,11 +93,17 @@ async function main(): Promise<void> {
       const { title, run } = MEASUREMENTS[name]!;
       const tell = progress(`${index + 1}/${names.length} ${name}`);
       const withheld = watchHost();
-      const report = await run(new Rig({ ...values, profile: values.profile, folder, tell }));
-      tell(undefined);
-      const circumstances = here(name, withheld());
-      console.log(page(title, report, circumstances, []));
-      if (out !== undefined) write(out, name, title, report, circumstances);
+      try {
+        const report = await run(new Rig({ ...values, profile: values.profile, folder, tell }));
+        tell(undefined);
+        const circumstances = here(name, withheld());
+        console.log(page(title, report, circumstances, []));
+        if (out !== undefined) write(out, name, title, report, circumstances);
+      } catch (error) {
+        // One failure must not discard the rest of a long run.
+        console.error(`The measurement ${name} failed:`, error);
+        process.exitCode = 1;
+      }
     }
     if (out !== undefined) writeIndex(out);
     // The page about scale is computed from these results.
@@ -104,7 +113,7 @@ async function main(): Promise<void> {
   }
 }
 
-/** Shows the progress: on a terminal in one line that changes, otherwise in a line each. */
+/** Reports progress: in one updating line on a terminal, otherwise one line per step. */
 function progress(prefix: string): (text: string | undefined) => void {
   const { stderr } = process;
   const started = performance.now();
@@ -122,46 +131,55 @@ function here(name: string, withheld: number): Circumstances {
   return {
     date: new Date().toISOString().slice(0, 10),
     command: `make ${name === APART ? 'bench-compare' : `bench ONLY=${name}`}${values.quick ? ' ARGS=--quick' : ''}`,
-    machine: `${processors.length} × ${processors[0]?.model ?? 'unknown'}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${type()} ${release()}`,
-    versions: `agenthub ${version(join(ROOT, 'package.json'))}, Node ${process.version}, grpc-js ${version(join(ROOT, 'node_modules/@grpc/grpc-js/package.json'))}`,
+    machine: `${processors.length} × ${processors[0]?.model ?? 'unknown'}, ${Math.round(totalmem() / 2 ** 30)} GiB, ${type()} ${osRelease()}`,
+    versions: `AgentHub ${checkoutVersion()}, Node ${process.version}, grpc-js ${version(join(ROOT, 'node_modules/@grpc/grpc-js/package.json'))}`,
     withheld,
   };
 }
 
+/** Names the measured code. The version in package.json does not tell a release from the commits after it. */
+function checkoutVersion(): string {
+  const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: ROOT, encoding: 'utf8' }).trim();
+  const releases = readFileSync(join(ROOT, 'tools/releases/releases.txt'), 'utf8');
+  const [, version] = new RegExp(`^(\\S+) ${commit}$`, 'm').exec(releases) ?? [];
+  return version === undefined ? `commit ${commit.slice(0, 8)}` : `release ${version}`;
+}
+
 function write(out: string, name: string, title: string, report: Report, circumstances: Circumstances): void {
-  mkdirSync(out, { recursive: true });
   const charts = report.charts.map((chart, index) => {
     const file = `${name}${report.charts.length > 1 ? `-${index + 1}` : ''}.svg`;
     writeFileSync(join(out, file), draw(chart));
     return file;
   });
   writeFileSync(join(out, `${name}.md`), page(title, report, circumstances, charts));
-  const kept = { name, title, ...circumstances, targets: report.targets, raw: report.raw };
+  const kept = { name, title, ...circumstances, results: report.results, raw: report.raw };
   writeFileSync(join(out, `${name}.json`), `${JSON.stringify(kept, undefined, 1)}\n`);
 }
 
-/** Writes the index of all measurements whose pages are there, with their targets. */
+/** Writes the index from the JSON files in `out`, so that it includes the measurements of earlier runs. */
 function writeIndex(out: string): void {
-  const kept = readdirSync(out)
+  const stored = readdirSync(out)
     .filter((file) => file.endsWith('.json'))
-    .map((file) => JSON.parse(readFileSync(join(out, file), 'utf8')) as Kept)
+    .map((file) => JSON.parse(readFileSync(join(out, file), 'utf8')) as Stored)
     .toSorted((a, b) => order(a.name) - order(b.name));
   const text = [
     '# Benchmarks',
     '<!-- Written by `make bench`; do not edit. -->',
-    'What `make bench` has measured of this version. Broker and load share the processors of one machine. Where a figure is also given as a ratio, it is to something simpler in the same run, which varies less from machine to machine.',
-    targets(kept.flatMap((each) => each.targets)),
-    kept.map(({ name, title, date }) => `- [${title}](${name}.md), ${date}`).join('\n'),
-    '',
+    'Each page gives its method, command and hardware. Servers and clients share the cores of one machine. Ratios compare runs on the same machine, so they vary less between machines than absolute figures do.',
+    ...stored.flatMap(({ name, title, date, versions, results }) => [
+      `## [${title}](${name}.md)`,
+      `${date} · ${versions}`,
+      resultTable(results),
+    ]),
   ];
-  writeFileSync(join(out, 'README.md'), text.join('\n\n'));
+  writeFileSync(join(out, 'README.md'), `${text.join('\n\n')}\n`);
 }
 
-interface Kept {
+/** The fields of a measurement's JSON file that the index needs. */
+interface Stored extends Pick<Circumstances, 'date' | 'versions'> {
   readonly name: string;
   readonly title: string;
-  readonly date: string;
-  readonly targets: readonly Target[];
+  readonly results: readonly Result[];
 }
 
 function order(name: string): number {

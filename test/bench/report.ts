@@ -1,11 +1,10 @@
 import type { Bars, Chart } from '../../src/cli/bench/svg.ts';
+import type { Span } from './load/meter.ts';
 
-/** A target, and whether it was reached. */
-export interface Target {
-  readonly measure: string;
-  readonly reach: string;
-  readonly got: string;
-  readonly reached: boolean;
+/** A headline figure of a measurement, which the index lists. */
+export interface Result {
+  readonly name: string;
+  readonly value: string;
 }
 
 /** A table of figures. */
@@ -17,10 +16,10 @@ export interface Table {
 
 /** The results of a measurement. */
 export interface Report {
-  /** What exactly was measured, in Markdown. */
+  /** The method, in Markdown. */
   readonly text: string;
   readonly tables: readonly Table[];
-  readonly targets: readonly Target[];
+  readonly results: readonly Result[];
   readonly charts: readonly (Chart | Bars)[];
   /** All figures, for the JSON file. */
   readonly raw: unknown;
@@ -32,7 +31,7 @@ export interface Circumstances {
   readonly command: string;
   readonly machine: string;
   readonly versions: string;
-  /** The part of the processors' time that the host of a virtual machine gave to others meanwhile. */
+  /** CPU steal: the share of CPU time that the hypervisor withheld from this machine. */
   readonly withheld: number;
 }
 
@@ -44,24 +43,36 @@ export function page(
   charts: readonly string[],
 ): string {
   const { date, command, machine, versions, withheld } = circumstances;
-  const host = `the host withheld ${(withheld * 100).toFixed(1)} % of the processors' time`;
+  const host = `CPU steal ${(withheld * 100).toFixed(1)} %`;
   return [
     `# ${title}`,
     `<!-- Written by \`${command}\`; do not edit. -->`,
     [date, `\`${command}\``, machine, versions, ...(withheld > 0 ? [host] : [])].join(' · '),
+    '## Method',
     report.text.trim(),
-    ...(report.targets.length > 0 ? ['## Targets', targets(report.targets)] : []),
+    '## Results',
+    resultTable(report.results),
     ...report.tables.flatMap((table) => [`## ${table.title}`, grid(table.columns, table.rows)]),
     ...charts.map((file, index) => `![${report.charts[index]?.title ?? ''}](${file})`),
     '',
   ].join('\n\n');
 }
 
-/** A Markdown table of targets. */
-export function targets(all: readonly Target[]): string {
+/** The paragraph of a method that states the number and the length of its turns. */
+export function timing(turns: number, span: Span): string {
+  return `\n${turns === 1 ? 'One run' : `Figures are medians of ${turns} turns in new processes`}. ${durations(span)}`;
+}
+
+/** The sentence of a method that states the length of a run. */
+export function durations({ warmMs, measureMs }: Span): string {
+  return `Each load is measured for ${measureMs / 1000} s after a warm-up of ${warmMs / 1000} s.`;
+}
+
+/** A Markdown table of results. */
+export function resultTable(results: readonly Result[]): string {
   return grid(
-    ['measure', 'target', 'measured', ''],
-    all.map(({ measure, reach, got, reached }) => [measure, reach, got, reached ? 'yes' : '**no**']),
+    ['measurement', 'result'],
+    results.map(({ name, value }) => [name, value]),
   );
 }
 

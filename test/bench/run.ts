@@ -9,7 +9,7 @@ export interface Run {
   readonly loadCpuUs: number;
 }
 
-/** Runs a load, and counts what it costs the peer and itself in the measured time. */
+/** Runs a load, and measures the CPU time of the server and of the load generator. */
 export async function measured<D extends Done>(
   peer: Watched,
   load: () => Promise<D>,

@@ -5,7 +5,7 @@ import {
   PerformanceObserver,
 } from 'node:perf_hooks';
 
-/** What a process has used since its start, and what it holds now. */
+/** The resource usage of a process. */
 export interface Usage {
   /** The CPU time of all its threads, in microseconds. */
   readonly cpuUs: number;
@@ -13,7 +13,7 @@ export interface Usage {
   /** Live objects, and the buffers outside the heap. */
   readonly heapBytes: number;
   readonly bufferBytes: number;
-  /** The longest time for which its event loop did not turn, to within ten milliseconds. */
+  /** The longest event loop stall, with a resolution of ten milliseconds. */
   readonly longestStallMs: number;
   /** Pauses of the garbage collector. */
   readonly pauses: {
@@ -64,7 +64,7 @@ export class UsageProbe {
     };
   }
 
-  /** Forgets the pauses so far. */
+  /** Resets the recorded pauses and stalls. */
   reset(): void {
     this.turns.reset();
     this.count = 0;

@@ -39,7 +39,7 @@ export async function sampled<T, C extends Readonly<Record<string, number>>>(
   const watching = watch();
   try {
     const output = await run();
-    // The measured time may have ended after the last look.
+    // The measured interval may have ended after the last sample.
     await note();
     const grown = (from: number, to: number): C => {
       const names = Object.keys(samples[0]?.counters ?? {});

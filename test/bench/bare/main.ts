@@ -1,15 +1,15 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
-import { widenConnections, widenStreams } from './windows.ts';
+import { widenConnections, widenStreams } from '../../../src/transport/grpc/windows.ts';
 import { answer } from '../child.ts';
 import { UsageProbe } from '../usage.ts';
 import { CALL, MOVE, WORKER } from './method.ts';
 
-/** grpc-js and nothing else: receives and sends as many bytes as the broker would, and reads none of them. */
+/** A bare grpc-js server: receives and sends as many bytes as the broker would, and decodes none of them. */
 const probe = new UsageProbe();
 const server = new Server({ 'grpc.max_receive_message_length': -1, 'grpc.enable_channelz': 0 });
 
-/** What the peer answers to a frame. */
+/** The frames with which the server replies. */
 export interface BareReplies {
   readonly delivery: Uint8Array;
   readonly ack: Uint8Array;

@@ -26,7 +26,7 @@ export class Daemon {
   readonly options: DaemonOptions;
   private child: ChildProcess | undefined;
   private said = '';
-  /** What the processes before this one have used. */
+  /** The usage of earlier processes of this server. */
   private past = { cpuUs: 0, written: 0 };
 
   constructor(options: DaemonOptions) {
@@ -63,7 +63,7 @@ export class Daemon {
     }
   }
 
-  /** Kills the server, as in a crash. What the operating system has of its data is kept. */
+  /** Kills the server, as in a crash. Data in the page cache is kept. */
   async kill(): Promise<void> {
     const { child } = this;
     this.child = undefined;

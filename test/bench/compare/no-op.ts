@@ -1,11 +1,11 @@
 import type { sendUnaryData, ServerDuplexStream, ServerUnaryCall } from '@grpc/grpc-js';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
-import { widenConnections, widenStreams } from '../bare/windows.ts';
+import { widenConnections, widenStreams } from '../../../src/transport/grpc/windows.ts';
 import { CALL, MOVE, WORKER } from '../bare/method.ts';
 
-/*
- * grpc-js and nothing else: passes on what a publisher sends to the worker, and acknowledges it. It reads nothing, and
- * keeps nothing.
+/**
+ * A bare grpc-js server: forwards each message of a publisher to the worker and acknowledges it, without decoding or
+ * storing it.
  */
 const ACK = Buffer.alloc(8);
 const server = new Server({ 'grpc.max_receive_message_length': -1, 'grpc.enable_channelz': 0 });

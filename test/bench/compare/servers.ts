@@ -16,9 +16,9 @@ export interface Running {
   readonly daemons: readonly Daemon[];
   /** How clients reach them. */
   readonly spec: ClientSpec;
-  /** The server that is killed: of several, the one that leads the queue. */
+  /** The server to kill: in a cluster, the leader of the queue. */
   readonly victim: () => Promise<Daemon>;
-  /** Servers that are not measured, and end with the others. */
+  /** Supporting servers, which are not measured. */
   readonly beside?: readonly Daemon[];
 }
 
@@ -64,7 +64,7 @@ export function agentHub({ flags, batch, nats = 0, sync = '1s' }: AgentHubKind):
     return {
       daemons: [broker, ...below],
       spec: { client: 'agenthub', port: grpc, batch },
-      // If NATS stores the log, the loss of a NATS server is what matters.
+      // With the log on JetStream, the failure to test is that of a NATS server.
       victim: () => (nats > 0 ? leaderOf(below) : Promise.resolve(broker)),
     };
   };
@@ -111,7 +111,7 @@ async function leaderOf(servers: readonly Daemon[]): Promise<Daemon> {
 async function natsServers(dir: string, count: number, sync: 'always' | '1s'): Promise<Daemon[]> {
   if (count === 0) return [];
   const command = join(ROOT, '.tools/bin/nats-server');
-  if (!existsSync(command)) throw new Error('there is no nats-server; build it: make nats-server');
+  if (!existsSync(command)) throw new Error('nats-server is missing; run: make nats-server');
   const ports = await Promise.all(Array.from({ length: count }, freePort));
   const routes = await Promise.all(Array.from({ length: count }, freePort));
   const daemons = ports.map((port, index) => {
@@ -138,8 +138,7 @@ async function natsServers(dir: string, count: number, sync: 'always' | '1s'): P
 export function bullMq({ fsync }: { readonly fsync: 'never' | 'everysec' | 'always' }): Start {
   return async (dir) => {
     const command = join(DEBIAN, 'usr/bin/redis-server');
-    if (!existsSync(command))
-      throw new Error('there is no redis-server: it could not be fetched from Debian');
+    if (!existsSync(command)) throw new Error('redis-server is missing: it could not be fetched from Debian');
     const port = await freePort();
     const store = join(dir, 'redis');
     mkdirSync(store, { recursive: true });
@@ -169,7 +168,7 @@ export function rabbitMq({
   return async (dir) => {
     const erlang = join(DEBIAN, 'usr/lib/erlang');
     const server = join(DEBIAN, 'usr/lib/rabbitmq/lib/rabbitmq_server-3.10.8/sbin/rabbitmq-server');
-    if (!existsSync(server)) throw new Error('there is no RabbitMQ: it could not be fetched from Debian');
+    if (!existsSync(server)) throw new Error('RabbitMQ is missing: it could not be fetched from Debian');
     const epmdPort = await freePort();
     const common = {
       HOME: dir,
@@ -243,7 +242,7 @@ export function rabbitMq({
   };
 }
 
-/** gRPC alone: a server that passes on what it gets, and does nothing else. */
+/** A grpc-js server that only forwards messages. */
 export function bare(frames: boolean): Start {
   return async (dir) => {
     const port = await freePort();

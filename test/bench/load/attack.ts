@@ -19,7 +19,7 @@ const flooding = Object.fromEntries(
   ]),
 ) as Record<keyof typeof floods, Attack>;
 
-/** What an attacker does with a connection until the broker closes it. Then the next one follows. */
+/** Each attack uses a connection until the broker closes it. The attacker then reconnects. */
 const ATTACKS = {
   ...flooding,
   /** Sends a part of the preface, and nothing more. */
@@ -41,7 +41,7 @@ export type AttackName = keyof typeof ATTACKS;
 
 /** Attacks a broker as long as this process lives. Returns when the attack has begun. */
 export function attackLoad({ port, name }: { readonly port: number; readonly name: AttackName }): void {
-  // An attacker would have its own machine. Here it gets what the others leave.
+  // A real attacker has its own machine, so it must not take CPU time from the broker here.
   setPriority(constants.priority.PRIORITY_LOW);
   const again = async (): Promise<never> => {
     for (;;) {

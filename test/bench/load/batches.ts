@@ -20,14 +20,14 @@ export interface BatchLoad extends Span {
   readonly batch: number;
   /** The size of a complete serialized task, in bytes. */
   readonly taskBytes: number;
-  /** The most batches between their publish and the acknowledgement of their completion. */
+  /** The maximum number of batches in flight, from publish to acknowledged completion. */
   readonly outstanding: number;
   readonly mailboxes: readonly string[];
   /** `batch`: each batch goes to one mailbox, in turn; `task`: each task goes to the next mailbox. */
   readonly spread: 'batch' | 'task';
   /** Whether a requester receives and acknowledges a result of each task. */
   readonly results: boolean;
-  /** Number of sessions that work; each gets a part of the mailboxes. Default: one per port. */
+  /** The number of worker sessions, which divide the mailboxes among them. Default: one per port. */
   readonly workers?: number;
   /** The credentials of all sessions. Default: none. */
   readonly access?: Access | undefined;
@@ -37,7 +37,7 @@ export interface BatchLoad extends Span {
   readonly first?: number;
 }
 
-/** Loads a broker with prepared frames, so that the clients do hardly anything besides gRPC. */
+/** Loads a broker with prepared frames, so that the clients cost little more than gRPC itself. */
 export async function nativeLoad(load: BatchLoad): Promise<Done> {
   const { port, publisherPorts = [port], mailboxes, batch, outstanding, results, first = 0 } = load;
   const meter = new Meter(load);
@@ -68,7 +68,7 @@ export async function nativeLoad(load: BatchLoad): Promise<Done> {
   meter.start();
   pump();
   const done = await meter.done;
-  // Otherwise the broker would give what is left to others later, during the next measurement.
+  // Otherwise the broker would redeliver the remaining tasks during the next measurement.
   await drained;
   for (const session of [...workers, ...publishers]) session.close();
   return done;
@@ -115,7 +115,7 @@ function settling(port: number, ended: (tasks: number) => void, access?: Access)
   return session;
 }
 
-/** The same loop with the same number of bytes, against the bare peer, which reads nothing. */
+/** Like {@link nativeLoad}, with the same number of bytes, against the bare server. */
 export async function bareLoad(load: BatchLoad): Promise<Done> {
   const { port, batch, outstanding } = load;
   const meter = new Meter(load);
@@ -149,7 +149,7 @@ export async function bareLoad(load: BatchLoad): Promise<Done> {
   return done;
 }
 
-/** The same through the SDK, with `publishBatch` and `workBatch`. */
+/** Like {@link nativeLoad}, through the SDK's `publishBatch` and `workBatch`. */
 export async function sdkLoad(load: BatchLoad): Promise<Done> {
   const { port, mailboxes, batch, outstanding, taskBytes } = load;
   const address = `127.0.0.1:${port}`;
@@ -191,10 +191,10 @@ export async function sdkLoad(load: BatchLoad): Promise<Done> {
   return done;
 }
 
-/** The size of a task without its payload, if the SDK has made its id. */
+/** The size of a task with an SDK-generated id, without its payload. */
 const SDK_ENVELOPE_BYTES = 48;
 
-/** Everything that the bytes of a load depend on. */
+/** The parameters that determine the frames of a load. */
 export type Shape = Pick<BatchLoad, 'batch' | 'taskBytes' | 'mailboxes' | 'spread' | 'results'>;
 
 /** Templates for the batches, which are sent in turn. */

@@ -16,9 +16,9 @@ export const { publishTask, subscribeToTasks } = serviceDefinition(EventBus, [
   'publishTask',
   'subscribeToTasks',
 ]);
-/** How many digits a task's number has, which is its id. */
+/** The length of a task id, which is a zero-padded number. */
 export const DIGITS = 12;
-/** Where the number is in a task that is delivered. */
+/** The offset of the id in a delivered task. */
 export const DELIVERED = 2;
 const PLACE = '#'.repeat(DIGITS);
 const RESPONDER = 'responder';
@@ -34,7 +34,7 @@ export interface BusLoad extends Span {
   readonly connections: number;
 }
 
-/** What was done, and what has become of all accepted tasks. */
+/** The result of a load, with the delivery counts of all accepted tasks. */
 export interface BusDone extends Done {
   readonly accepted: number;
   readonly delivered: number;
@@ -52,7 +52,7 @@ export async function busLoad(load: BusLoad): Promise<BusDone> {
     seen.add(Number(message.toString('latin1', DELIVERED, DELIVERED + DIGITS))),
   );
   stream.on('error', () => {});
-  // The broker does not tell when a subscription is active.
+  // Gives the subscription time to become active.
   await new Promise((resolve) => setTimeout(resolve, 500));
   const { done, accepted } = await calls(load, publishTask);
   const lost = (): number => accepted.filter((number) => !seen.has(number)).length;
@@ -64,7 +64,7 @@ export async function busLoad(load: BusLoad): Promise<BusDone> {
   return { ...done, accepted: accepted.length, delivered: seen.size, lost: lost() };
 }
 
-/** The same calls against the bare peer. */
+/** Makes the calls of {@link busLoad} against the bare server. */
 export async function bareCallLoad(load: BusLoad): Promise<Done> {
   return (await calls(load, CALL)).done;
 }
@@ -116,7 +116,7 @@ export function subscription(): Buffer {
   );
 }
 
-/** A request as programs on the event bus write it, and the place for the number in it. */
+/** A typical event bus request, and the offset of its task id. */
 export function requestTemplate(): { readonly template: Buffer; readonly place: number } {
   const task = create(TaskMessageSchema, {
     taskId: PLACE,
@@ -128,7 +128,7 @@ export function requestTemplate(): { readonly template: Buffer; readonly place: 
   });
   const bytes = toBinary(PublishTaskRequestSchema, create(PublishTaskRequestSchema, { task }));
   if (fromBinary(PublishTaskRequestSchema, bytes).task?.taskId !== PLACE)
-    throw new Error('the template is wrong');
+    throw new Error('the request template does not decode to its task id');
   const template = asBuffer(bytes);
   return { template, place: template.indexOf(PLACE) };
 }

@@ -7,7 +7,7 @@ import { writeTask } from '../../../src/wire/native/task.ts';
 export const ID_DIGITS = 12;
 const PLACE = '#'.repeat(ID_DIGITS);
 
-/** Everything that the bytes of a batch depend on. */
+/** The parameters that determine the bytes of a batch. */
 export interface BatchShape {
   readonly tasks: number;
   /** The size of a complete serialized task, in bytes. */
@@ -20,7 +20,7 @@ export interface BatchShape {
 /** A prepared batch. Only the ids of its tasks are filled in for each use. */
 export class BatchTemplate {
   readonly tasks: number;
-  /** The serialized tasks, and where their ids are. */
+  /** The serialized tasks, and the offsets of their ids. */
   readonly body: Buffer;
   readonly ids: number[] = [];
 

@@ -9,14 +9,14 @@ export interface Agents {
   readonly mailboxes: readonly string[];
 }
 
-/** A program with many agents in one session of the SDK. Each takes one task, and keeps it until it is told to finish. */
+/** Many agents in one SDK session. Each agent holds one task until the fleet is closed. */
 export class Fleet {
   private readonly finished = Promise.withResolvers<void>();
   private readonly busy = Promise.withResolvers<void>();
   private back = Promise.withResolvers<void>();
   private breaker!: FaultProxy;
   private hub!: Hub;
-  /** How many tasks were taken from its agents. */
+  /** The number of tasks that the broker aborted. */
   aborted = 0;
 
   /** Resolves when all are attached. */
@@ -47,7 +47,7 @@ export class Fleet {
     return this.busy.promise;
   }
 
-  /** Breaks the connection, and resolves when the session goes on. */
+  /** Breaks the connection, and resolves when the session has resumed. */
   async interrupt(): Promise<void> {
     this.back = Promise.withResolvers();
     this.breaker.break();
@@ -55,12 +55,12 @@ export class Fleet {
     await this.roundTrip();
   }
 
-  /** Resolves when the broker has handled all that was sent before. */
+  /** Resolves when the broker has processed everything sent so far. */
   async roundTrip(): Promise<void> {
     await this.hub.publish({ to: 'nobody', payload: '' });
   }
 
-  /** Ends the program. Its agents complete their tasks, or hand them back. */
+  /** Closes the session. The agents complete or release their tasks. */
   async close(how: 'complete' | 'hand back'): Promise<void> {
     if (how === 'complete') this.finished.resolve();
     await this.hub.close(how === 'complete' ? {} : { graceMs: 0 });

@@ -3,7 +3,7 @@ import { promisify } from 'node:util';
 
 const run = promisify(execFile);
 
-/** Makes a kind of load with the clients in `go/`, in a process of their own. Buffers in `load` become `[]byte`. */
+/** Runs a load with the Go clients in `go/`, in a separate process. Buffers in `load` become `[]byte`. */
 export async function inGo<Result>(kind: 'calls' | 'open', load: object): Promise<Result> {
   const running = run('go', ['-C', `${import.meta.dirname}/go`, 'run', '.', kind]);
   running.child.stdin?.end(JSON.stringify(load, asBase64));

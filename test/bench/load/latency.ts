@@ -13,6 +13,8 @@ export interface PingLoad {
   readonly taskBytes: number;
   readonly warm: number;
   readonly count: number;
+  /** Ends the load early after this time, in milliseconds. Default: no limit. */
+  readonly maxMs?: number;
   /** The mailbox of the tasks. Default: `planner`. */
   readonly mailbox?: string;
   /** The number of the first task. Numbers become ids, and so must not repeat at a broker. Default: 0. */
@@ -21,12 +23,13 @@ export interface PingLoad {
   readonly access?: Access | undefined;
 }
 
-/** Milliseconds from the write of each task until its worker, in the same process, has it. */
+/** Returns the milliseconds from writing each task until its worker, in the same process, receives it. */
 export async function pingLoad({
   port,
   taskBytes,
   warm,
   count,
+  maxMs = Infinity,
   mailbox = 'planner',
   first = 0,
   access,
@@ -38,7 +41,7 @@ export async function pingLoad({
   let sent = 0;
   let at = 0;
   const next = (): void => {
-    if (sent === warm + count) return resolve();
+    if (sent === warm + count || (samples.length > 0 && performance.now() > deadline)) return resolve();
     const frame = template.frame(++sent, first + sent);
     at = performance.now();
     publisher.write(frame);
@@ -57,6 +60,7 @@ export async function pingLoad({
   const publisher = new FrameSession(port, {}, access);
   await worker.open([mailbox]);
   await publisher.open([]);
+  const deadline = performance.now() + maxMs;
   next();
   await promise;
   worker.close();
@@ -64,7 +68,7 @@ export async function pingLoad({
   return samples;
 }
 
-/** The same through the bare peer, which answers a frame on one stream with a frame on the other. */
+/** Like {@link pingLoad}, through the bare server, which answers a frame on one stream with a frame on the other. */
 export async function barePingLoad({ port, taskBytes, warm, count }: PingLoad): Promise<number[]> {
   const frame = Buffer.alloc(taskBytes, 1);
   const samples: number[] = [];
@@ -90,7 +94,7 @@ export async function barePingLoad({ port, taskBytes, warm, count }: PingLoad): 
   return samples;
 }
 
-/** As in the log, writes go to a file that has its full size. */
+/** The file is preallocated, like a log segment. */
 const SEGMENT_BYTES = 64 * 1024 * 1024;
 
 /** A load of one write and flush at a time. */

@@ -10,7 +10,7 @@ import { queueLoad } from './queue.ts';
 
 const fleet = new Fleet();
 
-/** The process that makes the load. */
+/** The load generator process. */
 const calls = {
   nativeLoad,
   bareLoad,

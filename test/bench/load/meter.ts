@@ -4,7 +4,7 @@ export interface Span {
   readonly measureMs: number;
 }
 
-/** What was done in the measured time, and what the load itself used for it. */
+/** The tasks completed in the measured interval, and the CPU time of the load generator. */
 export interface Done {
   readonly tasks: number;
   /** Tasks completed since the start, including the warm-up. */
@@ -16,7 +16,7 @@ export interface Done {
   readonly to: number;
 }
 
-/** Counts what is done in a span of time, after a warm-up. */
+/** Counts completed tasks during an interval that follows a warm-up. */
 export class Meter {
   readonly done: Promise<Done>;
   /** Whether the measured time has ended. */

@@ -15,7 +15,7 @@ export interface OpenLoad extends Shape, Span {
   readonly first: number;
 }
 
-/** Delays in milliseconds, from the time at which a task was due until its worker has it. */
+/** Latency in milliseconds, from the time at which a task was due until its worker receives it. */
 export interface Delays {
   readonly count: number;
   readonly p50: number;
@@ -26,8 +26,8 @@ export interface Delays {
 }
 
 /**
- * Publishes at a fixed rate, and completes whatever is delivered. The clients are in Go: one in Node stops to collect
- * garbage, and that would count as delays of the broker.
+ * Publishes at a fixed rate, and completes every delivery. The clients are written in Go, because the garbage
+ * collection pauses of a Node client would count as latency of the broker.
  */
 export function openLoad(load: OpenLoad): Promise<Delays> {
   const hello = { client: 'bench' };
@@ -41,7 +41,7 @@ export function openLoad(load: OpenLoad): Promise<Delays> {
   });
 }
 
-/** The same number of bytes at the same times, through the bare peer, which reads nothing. */
+/** Like {@link openLoad}, with the same bytes and schedule, against the bare server. */
 export function bareOpenLoad(load: OpenLoad): Promise<Delays> {
   return inGo('open', {
     ...schedule(load),

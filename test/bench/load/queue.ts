@@ -6,7 +6,7 @@ import { Meter } from './meter.ts';
 export interface QueueLoad extends Span {
   readonly server: string;
   readonly taskBytes: number;
-  /** The most unfinished tasks. */
+  /** The maximum number of unfinished tasks. */
   readonly outstanding: number;
 }
 

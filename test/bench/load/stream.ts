@@ -21,10 +21,10 @@ const CHANNEL = {
 
 type Move = typeof CONNECT;
 
-/** The credentials of a client, and the authority that it trusts. */
+/** The credentials of a client, and the CA that it trusts. */
 export interface Access {
   readonly token?: string;
-  /** The certificate of the broker's authority, in PEM. If set, the connection uses TLS. */
+  /** The CA certificate of the broker, in PEM. If set, the connection uses TLS. */
   readonly ca?: string;
   /** The client's certificate and key, in PEM. */
   readonly cert?: string;
@@ -71,7 +71,7 @@ export interface SessionEvents {
   settled?(batch: number): void;
   /** The object is reused for the next delivery. */
   delivery?(delivery: DeliveryScan): void;
-  /** Everything in a frame has been reported. */
+  /** Called after all other events of a frame. */
   after?(): void;
 }
 

@@ -17,7 +17,7 @@ export class Trickle {
   slowest = 0;
   readonly hub: Hub;
   private readonly worker: Hub;
-  /** When the tasks that are not completed were published. */
+  /** The publish times of unfinished tasks. */
   private readonly open = new Map<string, number>();
   private readonly twice: string[] = [];
   private last = performance.now();
@@ -41,7 +41,7 @@ export class Trickle {
   }
 
   private completed(id: string): void {
-    // The SDK would take an error here for one of the task.
+    // Recorded instead of thrown, because the SDK would treat an exception as a failure of the task.
     if (!this.open.has(id)) this.twice.push(id);
     const now = performance.now();
     this.slowest = Math.max(this.slowest, now - (this.open.get(id) ?? now));
@@ -50,20 +50,20 @@ export class Trickle {
     this.last = now;
   }
 
-  /** Starts to measure pauses anew. */
+  /** Resets the recorded pauses. */
   forget(): void {
     this.longest = this.slowest = 0;
     this.last = performance.now();
   }
 
-  /** Stops publishing, and disconnects when all tasks are done. @throws Error if some were not done, or twice. */
+  /** Stops publishing, and disconnects when all tasks have completed. @throws Error if a task was lost or ran twice. */
   async finish(): Promise<void> {
     this.running = false;
     await this.publishing;
     while (this.open.size > 0 && performance.now() - this.last < PATIENCE_MS) await sleep(10);
     await Promise.all([this.hub.close({ graceMs: 0 }), this.worker.close({ graceMs: 0 })]);
-    if (this.open.size > 0) throw new Error(`${this.open.size} tasks were not done`);
-    if (this.twice.length > 0) throw new Error(`these tasks were done twice: ${this.twice.join(', ')}`);
+    if (this.open.size > 0) throw new Error(`${this.open.size} tasks did not complete`);
+    if (this.twice.length > 0) throw new Error(`these tasks ran twice: ${this.twice.join(', ')}`);
   }
 
   private async publish(): Promise<void> {

@@ -1,33 +1,32 @@
-import { median, quantile } from '../figures.ts';
+import { quantile } from '../figures.ts';
 import type { AttackName } from '../load/attack.ts';
 import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
 
 const MIB = 2 ** 20;
-/** Eight times the default of `grpc.maxConnectionBytes`. */
-const CEILING_MIB = 8 * 64;
 
 const ATTACKS: Readonly<Record<string, AttackName>> = {
-  'calls that are left open': 'openCalls',
-  'calls that are reset at once': 'resetCalls',
-  'calls that the broker is made to reset': 'provokedResets',
-  pings: 'pings',
-  settings: 'settings',
-  'headers that never end': 'endlessHeaders',
-  'empty data': 'emptyData',
-  'answers to no question': 'strayAnswers',
-  'connections that say nothing': 'silence',
-  'large messages that never end': 'hoard',
-  'messages that inflate': 'bombs',
+  'calls left open': 'openCalls',
+  'rapid reset': 'resetCalls',
+  'provoked resets': 'provokedResets',
+  'PING flood': 'pings',
+  'SETTINGS flood': 'settings',
+  'CONTINUATION flood': 'endlessHeaders',
+  'empty DATA frames': 'emptyData',
+  'unsolicited PING acknowledgements': 'strayAnswers',
+  'incomplete connection preface': 'silence',
+  'incomplete large messages': 'hoard',
+  'decompression bombs': 'bombs',
 };
 
 const TEXT = `
-A requester and a worker with one task of 150 bytes at a time, as in [latency](latency.md), memory log, all limits as they are
-by default; and beside them another process that attacks the same port by eight connections at a time, as fast as it can,
-and comes back when the broker ends one. Attacker, broker and honest clients share the processors of this machine; the
-attacker has the lowest priority, since it would have a machine of its own.
+A requester and a worker exchange one task of 150 bytes at a time, as in [single-task latency](latency.md), through a broker
+with the memory log and default limits. Another process attacks the same port over eight connections, as fast as it can, and
+reconnects when the broker closes one. All processes share the cores of one machine. The attacker has the lowest scheduling
+priority, because it would normally run on its own machine.
 
-Before each attack the same clients are measured alone; ratios are those to that. Medians of the turns.
+Each attack gets a new broker, on which the same clients are first measured without the attack. Ratios are relative to that
+baseline.
 `;
 
 interface Beside {
@@ -38,72 +37,58 @@ interface Beside {
   readonly grownBytes: number;
 }
 
-/** Measures how much honest clients suffer from attacks on their broker. */
+/** Measures how attacks on a broker affect its legitimate clients. */
 export async function attacks(rig: Rig): Promise<Report> {
-  const [turns, warm, count] = rig.quick ? [1, 200, 500] : [3, 2000, 5000];
-  const found = new Map<string, Beside[]>();
-  for (let turn = 1; turn <= turns; turn++) {
-    for (const [words, name] of Object.entries(ATTACKS)) {
-      if (!words.includes(rig.match)) continue;
-      rig.tell(`turn ${turn} of ${turns}: ${words}`);
-      const beside = await rig.broker({ 'data-log': 'memory' }, ({ child, port }) =>
-        rig.load(async (honest) => {
-          const ping = async (first: number): Promise<[number, number]> => {
-            const samples = await honest.ask('pingLoad', { port, taskBytes: 150, warm, count, first });
-            return [quantile(samples, 0.5), quantile(samples, 0.99)];
-          };
-          const resident = async (): Promise<number> =>
-            (await child.ask('usage', { collect: false })).rssBytes;
-          const alone = await ping(0);
-          const before = await resident();
-          return rig.load(async (attacker) => {
-            await attacker.ask('attackLoad', { port, name });
-            const attacked = await ping(1e9);
-            return { alone, attacked, grownBytes: (await resident()) - before };
-          });
-        }),
-      );
-      found.set(words, [...(found.get(words) ?? []), beside]);
-    }
+  const pings = rig.quick ? { warm: 200, count: 500, maxMs: 2000 } : { warm: 2000, count: 5000, maxMs: 5000 };
+  const results = new Map<string, Beside>();
+  for (const [title, name] of Object.entries(ATTACKS)) {
+    if (!title.includes(rig.match)) continue;
+    rig.tell(title);
+    const result = await rig.broker({ 'data-log': 'memory' }, ({ child, port }) =>
+      rig.load(async (clients) => {
+        const ping = async (first: number, warm: number): Promise<[number, number]> => {
+          const samples = await clients.ask('pingLoad', { ...pings, warm, port, taskBytes: 150, first });
+          return [quantile(samples, 0.5), quantile(samples, 0.99)];
+        };
+        const resident = async (): Promise<number> => (await child.ask('usage', { collect: false })).rssBytes;
+        const alone = await ping(0, pings.warm);
+        const before = await resident();
+        return rig.load(async (attacker) => {
+          await attacker.ask('attackLoad', { port, name });
+          const attacked = await ping(1e9, 0);
+          return { alone, attacked, grownBytes: (await resident()) - before };
+        });
+      }),
+    );
+    results.set(title, result);
   }
-  const of = (words: string, figure: (beside: Beside) => number): number =>
-    median(found.get(words)!.map(figure));
-  const names = [...found.keys()];
-  const slower = (words: string): number => of(words, ({ alone, attacked }) => attacked[1] / alone[1]);
-  const grown = (words: string): number => of(words, ({ grownBytes }) => grownBytes / MIB);
-  const worst = (by: (words: string) => number): string => names.toSorted((a, b) => by(b) - by(a))[0]!;
-  const [slowest, largest] = [worst(slower), worst(grown)];
+  const slowdown = ({ alone, attacked }: Beside): number => attacked[1] / alone[1];
+  const grownMiB = ({ grownBytes }: Beside): number => grownBytes / MIB;
+  const worst = (figure: (result: Beside) => number, digits: number, unit: string): string => {
+    const [title, result] = [...results].toSorted(([, a], [, b]) => figure(b) - figure(a))[0]!;
+    return `${figure(result).toFixed(digits)} ${unit} (${title})`;
+  };
   return {
-    text: TEXT,
-    targets: [
-      {
-        measure: 'p99 of honest clients beside an attack',
-        reach: '≤ 5 × theirs alone',
-        got: `${slower(slowest).toFixed(1)} × (${slowest})`,
-        reached: slower(slowest) <= 5,
-      },
-      {
-        measure: 'memory that an attack takes',
-        reach: `≤ ${CEILING_MIB} MiB, what eight connections may hold (grpc.maxConnectionBytes)`,
-        got: `${grown(largest).toFixed(0)} MiB (${largest})`,
-        reached: grown(largest) <= CEILING_MIB,
-      },
+    text: `${TEXT}\nOne run per attack: ${pings.count} tasks, or as many as complete in ${pings.maxMs / 1000} s.`,
+    results: [
+      { name: 'Largest increase of the p99 latency under attack', value: worst(slowdown, 1, '×') },
+      { name: 'Largest memory growth under attack', value: worst(grownMiB, 0, 'MiB') },
     ],
     tables: [
       {
-        title: 'Milliseconds from publish to delivery, and memory',
-        columns: ['attack', 'p50', '×', 'p99', '×', 'memory, MiB more'],
-        rows: names.map((words) => [
-          words,
-          of(words, ({ attacked }) => attacked[0]).toFixed(2),
-          of(words, ({ alone, attacked }) => attacked[0] / alone[0]).toFixed(1),
-          of(words, ({ attacked }) => attacked[1]).toFixed(2),
-          slower(words).toFixed(1),
-          grown(words).toFixed(0),
+        title: 'Latency from publish to delivery, and memory',
+        columns: ['attack', 'p50, ms', '× baseline', 'p99, ms', '× baseline', 'RSS growth, MiB'],
+        rows: [...results].map(([title, result]) => [
+          title,
+          result.attacked[0].toFixed(2),
+          (result.attacked[0] / result.alone[0]).toFixed(1),
+          result.attacked[1].toFixed(2),
+          slowdown(result).toFixed(1),
+          grownMiB(result).toFixed(0),
         ]),
       },
     ],
     charts: [],
-    raw: Object.fromEntries(found),
+    raw: Object.fromEntries(results),
   };
 }

@@ -6,6 +6,7 @@ import { agents, usual } from '../load/shapes.ts';
 import { onReplicas, withNats, withThreeNats } from '../nats.ts';
 import { cpuOf } from '../processes.ts';
 import type { Report } from '../report.ts';
+import { timing } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
 import type { Usage } from '../usage.ts';
 import { sampled } from '../watch.ts';
@@ -16,13 +17,16 @@ const OUTSTANDING = 128;
 const CANDIDATES = Array.from({ length: 64 }, (_, index) => `planner-${index}`);
 const MAILBOXES = 16;
 
-/** Sizes of clusters whose brokers share all mailboxes. */
-const SPREAD = [1, 2, 4, 8];
+/** Sizes of the clusters over which the mailboxes are spread. */
+const SPREAD = [1, 4];
+const LARGEST = SPREAD.at(-1)!;
 
-/** As many processes without a cluster, to see what so many of them cost on this machine. */
-const APART = '8 clusters of one broker each';
+/** As many processes as the largest cluster, to separate the cost of sharing cores from the cost of clustering. */
+const APART = `${LARGEST} independent brokers`;
+const RELAYED = 'three brokers, relayed';
+const WORK_QUEUE = 'JetStream work queue';
 
-/** What idle brokers cost per second, all of them together. */
+/** What all idle brokers together cost per second. */
 interface Rest {
   /** Messages to NATS and from NATS. */
   readonly received: number;
@@ -48,33 +52,32 @@ interface Run {
 type Span = { readonly warmMs: number; readonly measureMs: number };
 
 const TEXT = `
-The load of [native sessions](native.md), batches of ${BATCH} tasks of ${TASK_BYTES} bytes to the acknowledged completion,
-through brokers whose log is in NATS JetStream (one server, file storage, \`sync_interval: 1s\`). Everything shares the
-processors of this machine, so the CPU time of a task says more than the rate.
+The load of [session throughput](native.md), batches of ${BATCH} tasks of ${TASK_BYTES} bytes counted at their acknowledged completion,
+through brokers on JetStream (one server, file storage, \`sync_interval: 1s\`). All processes share the cores of one machine,
+so CPU time per task is more meaningful than the rate.
 
-- **one broker**: publisher, worker and owner at the same one.
-- **three brokers**: all mailboxes are owned by the first, the publisher is connected to the second, the worker to the
-  third: every task crosses NATS twice.
-- **spread over n brokers**: each owns as many of the mailboxes, and who publishes to them and works on them is connected to
-  it, as brokers tell sessions to be (\`cluster.sessions\`). Each broker more brings as much load more.
-- **${APART}**: as many processes and as much load, but the brokers know nothing of each other. What a task costs
-  more there than with one broker is what so many processes cost that take turns on few cores, and find their caches cold. What
-  it costs more in a cluster than there is what clustering costs.
-- **work queue**: no broker, but a work queue of JetStream with one message per task, published with its acknowledgement and
-  acknowledged one by one (\`nats\` for Node): what one would use instead.
-- **replicated**, **synced**: one broker, on three servers with a replica each, and on one server with \`sync_interval: always\`.
+- **Spread over n brokers**: each broker owns an equal share of the mailboxes, and their publishers and workers connect to
+  it, as \`cluster.sessions\` would direct them. The load grows with the number of brokers.
+- **${APART}**: the same processes and load without a cluster. Their extra cost over one broker comes from sharing
+  few cores and caches. The extra cost of the cluster over them is the cost of clustering.
+- **Three brokers, relayed**: the first broker owns all mailboxes, the publisher connects to the second and the worker to the
+  third, so every task crosses NATS twice.
+- **JetStream work queue**: no broker. Each task is one message, acknowledged on publish and on consumption (\`nats\` for Node).
+- **Replicated**: one broker on three servers with three replicas. **Synced**: one broker on one server with
+  \`sync_interval: always\`.
+
+Each broker extends the warm-up by the same time again, because V8 compiles more slowly on shared cores.
 `;
 
 /** Measures what a cluster costs, compared with one broker, and with NATS alone. */
 export async function cluster(rig: Rig): Promise<Report> {
-  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 2500, measureMs: 5000 };
+  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 2000, measureMs: 2000 };
   const turns = rig.quick ? 1 : 3;
   const contenders: Readonly<Record<string, () => Promise<Run>>> = {
-    'one broker, one NATS': () => brokers(rig, span, 1, 'the first'),
-    'three brokers, one NATS': () => brokers(rig, span, 3, 'the first'),
-    'work queue of JetStream': () => queue(rig, span),
     ...Object.fromEntries(SPREAD.map((count) => [spreadName(count), () => brokers(rig, span, count, 'all')])),
-    [APART]: () => brokers(rig, span, 8, 'each, apart'),
+    [APART]: () => brokers(rig, span, LARGEST, 'each, apart'),
+    [RELAYED]: () => brokers(rig, span, 3, 'the first'),
+    [WORK_QUEUE]: () => queue(rig, span),
   };
   const runs = new Map<string, Run[]>();
   const safer = { replicated: [] as number[], synced: [] as number[] };
@@ -93,43 +96,30 @@ export async function cluster(rig: Rig): Promise<Report> {
   const of = (name: string, figure: Exclude<keyof Run, 'rest'>): number =>
     median((runs.get(name) ?? []).map((run) => run[figure]));
   const all = (name: string): number => of(name, 'brokersUs') + of(name, 'natsUs') + of(name, 'loadUs');
-  const [one, three, alone] = Object.keys(contenders) as [string, string, string];
-  const speed = of(one, 'perSecond') / of(alone, 'perSecond');
-  const cost = all(three) / all(one);
-  const growth = all(spreadName(8)) / all(APART);
-  const crowding = all(APART) / all(spreadName(1));
+  const one = spreadName(1);
+  const speedup = of(one, 'perSecond') / of(WORK_QUEUE, 'perSecond');
   return {
-    text: TEXT,
-    targets: [
+    text: TEXT + timing(turns, span),
+    results: [
       {
-        measure: 'one broker on NATS, durable, to the completion',
-        reach: '≥ 250,000 tasks/s, and ≥ 10 × a work queue of JetStream',
-        got: `${short(of(one, 'perSecond'))} tasks/s, ${speed.toFixed(1)} ×`,
-        reached: of(one, 'perSecond') >= 250_000 && speed >= 10,
+        name: 'Session throughput, one broker on JetStream',
+        value: `${short(of(one, 'perSecond'))} tasks/s, ${speedup.toFixed(1)} × a JetStream work queue`,
       },
       {
-        measure: 'the same with NATS synced to disk; and with three replicas',
-        reach: '≥ 50,000 tasks/s; reported',
-        got: `${short(median(safer.synced))} tasks/s; ${short(median(safer.replicated))} tasks/s`,
-        reached: median(safer.synced) >= 50_000,
+        name: 'Session throughput, JetStream syncing every write',
+        value: `${short(median(safer.synced))} tasks/s`,
       },
       {
-        measure: 'CPU of a task through three brokers, requester and worker not at its owner',
-        reach: '≤ 1.6 × one broker',
-        got: `${cost.toFixed(2)} ×`,
-        reached: cost <= 1.6,
+        name: 'Session throughput, JetStream with three replicas',
+        value: `${short(median(safer.replicated))} tasks/s`,
       },
       {
-        measure: 'CPU of a task in a cluster of 8 brokers, beside 8 brokers that know nothing of each other',
-        reach: '≤ 1.15 ×',
-        got: `${growth.toFixed(2)} × (${(growth * crowding).toFixed(2)} × one broker, which has the machine to itself)`,
-        reached: growth <= 1.15,
+        name: 'CPU per task relayed through three brokers',
+        value: `${(all(RELAYED) / all(one)).toFixed(2)} × one broker`,
       },
       {
-        measure: 'messages on NATS per task',
-        reach: '≤ 0.05',
-        got: `${short(of(one, 'messages'))}; three brokers: ${short(of(three, 'messages'))}`,
-        reached: Math.max(of(one, 'messages'), of(three, 'messages')) <= 0.05,
+        name: `CPU per task in a cluster of ${LARGEST} brokers`,
+        value: `${(all(spreadName(LARGEST)) / all(APART)).toFixed(2)} × ${APART}`,
       },
     ],
     tables: [
@@ -138,10 +128,10 @@ export async function cluster(rig: Rig): Promise<Report> {
         columns: [
           '',
           'tasks/s',
-          'brokers, µs a task',
-          'NATS, µs a task',
-          'load, µs a task',
-          'NATS messages a task',
+          'brokers, µs/task',
+          'NATS, µs/task',
+          'clients, µs/task',
+          'NATS messages/task',
         ],
         rows: [...runs.keys()].map((name) => [
           name,
@@ -151,14 +141,14 @@ export async function cluster(rig: Rig): Promise<Report> {
         ]),
       },
       {
-        title: 'At rest: what it costs that brokers are there, all together, in a second',
+        title: 'Idle cost per second, all brokers together',
         columns: [
           'brokers',
           'messages to NATS',
           'messages from NATS',
           'CPU brokers, ms',
           'CPU NATS, ms',
-          'memory of one, MiB',
+          'memory per broker, MiB',
         ],
         rows: SPREAD.map((count) => {
           const rest = restOf(runs.get(spreadName(count)) ?? []);
@@ -174,7 +164,7 @@ export async function cluster(rig: Rig): Promise<Report> {
     ],
     charts: [
       {
-        title: 'CPU of a task by number of brokers',
+        title: 'CPU per task by number of brokers',
         x: 'brokers',
         y: 'µs',
         series: (['brokersUs', 'natsUs'] as const).map((figure) => ({
@@ -237,14 +227,14 @@ async function brokers(
       const owned = await Promise.all(owners.map(({ child }) => child.ask('owned', CANDIDATES)));
       const each = MAILBOXES / owners.length;
       const mailboxes = owned.flatMap((own, index) => own.slice(apart ? index * each : 0).slice(0, each));
-      const rest = spread ? await resting(nats, monitor, all, rig.quick ? 1000 : 4000) : undefined;
+      const rest =
+        mailboxesOf === 'all' ? await resting(nats, monitor, all, rig.quick ? 1000 : 2000) : undefined;
       const ports = all.map(({ port }) => port);
       const publisherPorts = spread ? ports : [ports[1 % count]!];
       const workerPorts = spread ? ports : [ports[2 % count]!];
       const run = await rig.load((load) =>
         counted(nats, monitor, all, () =>
           load.ask('nativeLoad', {
-            // Under load, V8 compiles for five seconds, and longer if brokers share the processors.
             warmMs: span.warmMs * (count + 1),
             measureMs: span.measureMs,
             batch: BATCH,
@@ -264,7 +254,7 @@ async function brokers(
   });
 }
 
-/** The tasks per second of one broker whose log is as durable as that. */
+/** The tasks per second of one broker at that durability level. */
 function rateAt(rig: Rig, span: Span, level: 'replicated' | 'synced'): Promise<number> {
   const measure = (flags: Readonly<Record<string, string>>): Promise<number> =>
     rig.broker(flags, async ({ port }) => {
@@ -318,7 +308,7 @@ function queue(rig: Rig, span: Span): Promise<Run> {
   );
 }
 
-/** Whether the shards are spread evenly, or, if the brokers are apart, each serves all of its own. */
+/** Whether the shards are spread evenly or, for independent brokers, each serves all of its own. */
 async function settled(all: readonly RunningBroker[], apart: boolean): Promise<boolean> {
   const shards = await Promise.all(all.map(({ child }) => child.ask('shards', undefined)));
   if (apart) return Math.min(...shards) === 16;
@@ -326,9 +316,7 @@ async function settled(all: readonly RunningBroker[], apart: boolean): Promise<b
   return sum === 16 && Math.max(...shards) - Math.min(...shards) <= 1;
 }
 
-/**
- * Runs a load, and counts what it costs in the measured time. The warm-up would cost more, the more brokers there are.
- */
+/** Runs a load and counts its cost. The warm-up is excluded, because its cost grows with the number of brokers. */
 async function counted(
   nats: NatsServer,
   monitor: string,

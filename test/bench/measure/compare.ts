@@ -11,26 +11,26 @@ import type { Start, Running } from '../compare/servers.ts';
 import { agentHub, bare, bullMq, jetStream, rabbitMq } from '../compare/servers.ts';
 import type { CompareCalls, Delay } from '../compare/load/main.ts';
 import { short } from '../figures.ts';
-import type { Report, Table, Target } from '../report.ts';
+import type { Report, Result, Table } from '../report.ts';
 import { HEAP, type Rig } from '../rig.ts';
 
 const PAYLOAD_BYTES = 256;
 const OUTSTANDING = 4000;
 const BATCH = 100;
-/** Tasks a second that every contender can take, to compare delays. */
+/** A rate in tasks per second that every system sustains, for comparing latency. */
 const CALM = 1000;
-/** After this time, a part of a run is given up. */
+/** The time limit of one phase of a run. */
 const GIVE_UP_MS = 60_000;
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 
-/** A system that keeps the promise of a level. */
+/** A system, configured for the guarantee of a durability level. */
 interface Contender {
   readonly name: string;
   readonly start: Start;
   readonly ours?: boolean;
 }
 
-/** Contenders that promise the same. */
+/** A durability level, and the systems that give its guarantee. */
 interface Level {
   readonly name: string;
   readonly promise: string;
@@ -44,11 +44,11 @@ const rival = (name: string, start: Start): Contender => ({ name, start });
 
 const LEVELS: readonly Level[] = [
   {
-    name: 'nothing',
-    promise: 'The ceiling: gRPC for Node alone. A server passes on what it gets, and stores nothing.',
+    name: 'no storage',
+    promise: 'The upper bound: a grpc-js server that forwards messages and stores nothing.',
     survives: false,
     contenders: [
-      rival('bare grpc-js, a call a task', bare(false)),
+      rival('bare grpc-js, one call per task', bare(false)),
       rival(`bare grpc-js, frames of ${BATCH}`, bare(true)),
     ],
   },
@@ -66,7 +66,8 @@ const LEVELS: readonly Level[] = [
   },
   {
     name: 'one disk',
-    promise: 'It is written to one disk, and survives the process. A power failure may lose the last second.',
+    promise:
+      'An acknowledged task is written to one disk, and survives the process. A power failure may lose the last second.',
     survives: true,
     contenders: [
       ours(
@@ -85,7 +86,7 @@ const LEVELS: readonly Level[] = [
   },
   {
     name: 'one disk, flushed',
-    promise: 'It is flushed to one disk before the acknowledgement, and survives a power failure.',
+    promise: 'A task is flushed to one disk before its acknowledgement, and survives a power failure.',
     survives: true,
     contenders: [
       ours('AgentHub', agentHub({ flags: { 'data-sync': 'always' }, batch: 1 })),
@@ -99,7 +100,7 @@ const LEVELS: readonly Level[] = [
   {
     name: 'three replicas',
     promise:
-      'Two of three servers have it before the acknowledgement, here all on one machine. RabbitMQ flushes each task, NATS every second.',
+      'Two of three servers, here on one machine, have a task before its acknowledgement. RabbitMQ flushes each task, NATS every second.',
     survives: true,
     contenders: [
       ours('AgentHub on NATS', agentHub({ flags: {}, batch: 1, nats: 3 })),
@@ -116,7 +117,7 @@ interface Row {
   readonly name: string;
   readonly ours: boolean;
   readonly perSecond: number;
-  /** At the same rate for all, and at half of the contender's own. */
+  /** Latency at the common rate, and at half of the system's own saturated rate. */
   readonly calm: Delay;
   readonly busy: Delay;
   /** Seconds of CPU time for 100,000 tasks. */
@@ -137,27 +138,27 @@ interface Missing {
 }
 
 const TEXT = `
-One process publishes tasks of ${PAYLOAD_BYTES} bytes to a queue, and works on them. Its Node has
-[\`${HEAP}\`](../tuning.md#memory). Each contender uses the client library for Node that its own documentation names,
-in the way that is documented as fast:
+One process publishes tasks of ${PAYLOAD_BYTES} bytes to a queue and consumes them. It runs Node with \`${HEAP}\`.
+Each system uses the Node client that its documentation recommends, in the mode that is documented as fast:
 
 - AgentHub: one task at a time (\`publish\`, \`work\`), and in batches of ${BATCH} (\`publishBatch\`, \`workBatch\`).
-- JetStream (\`nats\`): a message for each task, published asynchronously, pulled and acknowledged one by one.
-- RabbitMQ (\`amqplib\`): publisher confirms, a prefetch of 1,000, acknowledgements one by one.
-- BullMQ: bulks of ${BATCH}, and 200 jobs at a time.
+- JetStream (\`nats\`): one message per task, published asynchronously, pulled and acknowledged individually.
+- RabbitMQ (\`amqplib\`): publisher confirms, a prefetch of 1,000, individual acknowledgements.
+- BullMQ: bulks of ${BATCH}, and a concurrency of 200.
 
-Each row is a run of its own on a fresh server. Servers and clients share the processors and the disk of one machine.
+Each row is one run on a new server. Servers and clients share the cores and the disk of one machine.
 
 - **tasks/s**: with up to ${short(OUTSTANDING)} unfinished tasks.
-- **p50, p99**: milliseconds until the worker has a task, at ${short(CALM)} tasks/s, published one by one. Time counts from when the task
-  was due, even if it could not be sent then.
-- **p99, half**: the same at half of the contender's own rate.
-- **CPU**: seconds for 100,000 tasks, of all server processes, and of the process that publishes and works.
-- **written, left**: bytes written to the device per task, and what is on disk when all tasks are done.
-- **kill -9**: the server (of three: the leader of the queue) is killed under load, and restarted after 300 ms. _Lost_: acknowledged, but never delivered. _Twice_:
-  delivered more than once. _Stall_: time until the next acknowledgement. The machine keeps running, so this says nothing about fsync.
+- **p50, p99**: milliseconds until the worker receives a task, at ${short(CALM)} tasks/s published individually. Latency counts from the
+  time at which the task was due, even if it could not be sent then.
+- **p99, half**: the same at half of the system's own saturated rate.
+- **CPU**: seconds per 100,000 tasks, for all server processes and for the client process.
+- **written, left**: bytes written to disk per task, and disk usage after all tasks have completed.
+- **lost, twice, stall**: the server (of three, the leader of the queue) is killed with \`kill -9\` under load, and restarted after
+  300 ms. _Lost_ tasks were acknowledged but never delivered, _twice_ counts repeated deliveries, and _stall_ is the time until the
+  next acknowledgement. The machine keeps running, so this does not test fsync.
 
-What each level promises:
+Durability levels:
 `;
 
 /** Compares AgentHub with its alternatives, for each level of durability. */
@@ -181,22 +182,26 @@ export async function compare(rig: Rig): Promise<Report> {
       }
     }
   }
+  return reportOf(rows, missing, versions());
+}
+
+function reportOf(rows: readonly Row[], missing: readonly Missing[], versions: readonly string[]): Report {
   const promises = LEVELS.map(({ name, promise }) => `- **${name}**: ${promise}`).join('\n');
   return {
-    text: [TEXT.trim(), promises, `Versions: ${versions().join(', ')}.`, verdict(rows), absent(missing)]
+    text: [TEXT.trim(), promises, `Versions: ${versions.join(', ')}.`, verdict(rows), absent(missing)]
       .filter((part) => part !== '')
       .join('\n\n'),
-    targets: targetsOf(rows),
+    results: resultsOf(rows),
     tables: LEVELS.map((level) => tableOf(level, rows)).filter(({ rows: all }) => all.length > 0),
     charts: [
-      chartOf(rows, 'Tasks a second', 'tasks/s; more is better', ({ perSecond }) => perSecond),
+      chartOf(rows, 'Tasks per second', 'tasks/s; more is better', ({ perSecond }) => perSecond),
       chartOf(
         rows,
-        'CPU for 100,000 tasks',
+        'CPU per 100,000 tasks',
         'seconds, servers and clients; less is better',
         (row) => row.serverCpu + row.clientCpu,
       ),
-      chartOf(rows, `Delay at ${short(CALM)} tasks/s`, 'p99, ms; less is better', ({ calm }) => calm.p99),
+      chartOf(rows, `Latency at ${short(CALM)} tasks/s`, 'p99, ms; less is better', ({ calm }) => calm.p99),
     ],
     raw: { rows, missing },
   };
@@ -301,11 +306,11 @@ function usageOf(daemons: Running['daemons']): { cpuUs: number; written: number 
   return { cpuUs: sum('cpuUs'), written: sum('written') };
 }
 
-/** Gives up after a while, so that one contender can't hold up the others. */
+/** Applies the time limit, so that one system cannot block the whole run. */
 async function timely<T>(measuring: Promise<T>, name: string): Promise<T> {
   const aborter = new AbortController();
   const late = sleep(GIVE_UP_MS, undefined, { signal: aborter.signal }).then(() => {
-    throw new Error(`${name} did not get through within ${GIVE_UP_MS / 1000} s`);
+    throw new Error(`${name} did not finish within ${GIVE_UP_MS / 1000} s`);
   });
   late.catch(() => {});
   try {
@@ -376,13 +381,13 @@ const FIGURES: readonly {
     of: ({ busy }) => busy.p99,
   },
   {
-    name: 'CPU of all',
+    name: 'total CPU',
     more: false,
     show: (value) => `${short(value)} s`,
     of: ({ serverCpu, clientCpu }) => serverCpu + clientCpu,
   },
   {
-    name: 'CPU of the servers',
+    name: 'server CPU',
     more: false,
     show: (value) => `${short(value)} s`,
     of: ({ serverCpu }) => serverCpu,
@@ -427,7 +432,7 @@ function verdict(rows: readonly Row[]): string {
   }
   return losses.length === 0
     ? '**Where AgentHub is behind:** nowhere by more than 5 %.'
-    : `**Where AgentHub is behind** by more than 5 %, its best row against the best of the others:\n\n${losses.join('\n')}`;
+    : `**Where AgentHub is behind** by more than 5 %, comparing its best row with the best of the others:\n\n${losses.join('\n')}`;
 }
 
 function absent(missing: readonly Missing[]): string {
@@ -436,7 +441,7 @@ function absent(missing: readonly Missing[]): string {
   return `**Not measured:**\n\n${list}`;
 }
 
-function targetsOf(rows: readonly Row[]): Target[] {
+function resultsOf(rows: readonly Row[]): Result[] {
   return LEVELS.slice(1).flatMap(({ name: level }) => {
     const at = rows.filter((row) => row.level === level);
     const most = (ours: boolean): number =>
@@ -446,10 +451,8 @@ function targetsOf(rows: readonly Row[]): Target[] {
     const lost = at.filter((row) => row.ours).reduce((sum, { killed }) => sum + (killed?.lost ?? 0), 0);
     return [
       {
-        measure: `${level}: tasks a second, against the fastest of the others; nothing lost`,
-        reach: '≥ 1 ×, 0 lost',
-        got: `${(we / they).toFixed(1)} ×, ${lost} lost`,
-        reached: we >= they && lost === 0,
+        name: `Throughput relative to the fastest alternative: ${level}`,
+        value: `${(we / they).toFixed(1)} ×, ${lost} tasks lost`,
       },
     ];
   });

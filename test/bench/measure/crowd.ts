@@ -3,27 +3,29 @@ import { short } from '../figures.ts';
 import { openLoad } from '../load/open.ts';
 import { agents, usual } from '../load/shapes.ts';
 import type { Report } from '../report.ts';
+import { timing } from '../report.ts';
 import type { Rig } from '../rig.ts';
 
 const WATCHED_MS = 5000;
 
 const TEXT = `
-Agents are attached in 100 sessions with a window of one task each. Each gets one task that it holds and ten that
-stay queued. Then another session works on 16 mailboxes of its own, to which batches of 100 tasks of 150 bytes are
-published at a fixed rate (open loop, as in the measurement \`rate\`), and is measured. File log with fsync.
-In the crowd, \`/metrics\` and \`/capacity\` are read every ${WATCHED_MS / 1000} s, the most often that a \`BrokerCluster\` lets Prometheus.
+Agents attach in 100 sessions, each with a window of one task. Each agent holds one task and has ten more queued. Another
+session then works on 16 mailboxes of its own, which receive batches of 100 tasks of 150 bytes at a fixed rate (an open loop,
+as in [latency under load](rate.md)). Its latency is measured before and after the agents arrive. The file log syncs every
+commit. While the agents are attached, \`/metrics\` and \`/capacity\` are each read every ${WATCHED_MS / 1000} s, the shortest scrape interval
+that a \`BrokerCluster\` allows.
 `;
 
 const TASKS_PER_SECOND = 20_000;
 
-/** Measures whether very many agents and tasks slow down others. */
+/** Measures how many agents and a large backlog affect the latency of other tasks. */
 export async function crowd(rig: Rig): Promise<Report> {
   const count = rig.quick ? 10_000 : 100_000;
-  const span = rig.quick ? { warmMs: 1000, measureMs: 2000 } : { warmMs: 5000, measureMs: 30_000 };
+  const span = rig.quick ? { warmMs: 1000, measureMs: 2000 } : { warmMs: 3000, measureMs: 10_000 };
   const probe = { ...usual(agents(16, 'probe')), ...span, tasksPerSecond: TASKS_PER_SECOND };
   return rig.broker({}, ({ child, port, httpPort }) =>
     rig.load(async (load) => {
-      rig.tell('before the crowd');
+      rig.tell('baseline');
       const alone = await openLoad({ ...probe, port, first: 0 });
       const empty = await child.ask('usage', { collect: true });
       const mailboxes = agents(count);
@@ -36,29 +38,27 @@ export async function crowd(rig: Rig): Promise<Report> {
       await load.ask('fillLoad', { ...usual(mailboxes, 'task'), port, tasks: count * 11, first: 1e10 });
       const fillMs = performance.now() - from;
       const held = await child.ask('held', undefined);
-      rig.tell('in the crowd');
+      rig.tell('with all agents attached');
       await child.ask('forgetPauses', undefined);
       const crowded = await monitored(httpPort, () => openLoad({ ...probe, port, first: 1e9 }));
       const { pauses, rssBytes } = await child.ask('usage', { collect: false });
       const rows = [
-        ['alone', alone],
-        ['in the crowd', crowded],
+        ['baseline', alone],
+        ['with agents and backlog', crowded],
       ] as const;
       const { p99 } = crowded;
       return {
-        text: TEXT,
-        targets: [
+        text: TEXT + timing(1, span),
+        results: [
           {
-            measure: `${short(count)} agents attached (100 sessions), ${short(held.tasks - count)} queued tasks`,
-            reach: 'p99 ≤ 20 ms',
-            got: `p99 ${p99.toFixed(2)} ms, RSS ${short(rssBytes / 2 ** 20)} MiB, longest pause ${short(pauses.longestMs)} ms`,
-            reached: p99 <= 20 && held.tasks >= count * 11,
+            name: `Latency with ${short(count)} agents and ${short(held.tasks - count)} queued tasks`,
+            value: `p99 ${p99.toFixed(2)} ms, RSS ${short(rssBytes / 2 ** 20)} MiB`,
           },
         ],
         tables: [
           {
-            title: `Milliseconds from due to delivered at ${short(TASKS_PER_SECOND)} tasks/s`,
-            columns: ['', 'p50', 'p90', 'p99', 'p99.9', 'longest'],
+            title: `Latency in ms from due time to delivery, at ${short(TASKS_PER_SECOND)} tasks/s`,
+            columns: ['', 'p50', 'p90', 'p99', 'p99.9', 'max'],
             rows: rows.map(([name, delays]) => [
               name,
               ...[delays.p50, delays.p90, delays.p99, delays.p999, delays.most].map((value) =>
@@ -67,19 +67,19 @@ export async function crowd(rig: Rig): Promise<Report> {
             ]),
           },
           {
-            title: 'The broker in the crowd',
+            title: 'Broker resources',
             columns: ['', ''],
             rows: [
               ['agents attached', `${short(count)} in ${short(attachMs / 1000)} s`],
               ['tasks published', `${short(count * 11)} in ${short(fillMs / 1000)} s`],
-              ['tasks that have not ended', short(held.tasks)],
+              ['unfinished tasks', short(held.tasks)],
               [
-                'RSS before and in the crowd',
+                'RSS before and after',
                 `${short(empty.rssBytes / 2 ** 20)} MiB, ${short(rssBytes / 2 ** 20)} MiB`,
               ],
               [
-                'pauses of the garbage collector',
-                `${pauses.count}, ${short(pauses.totalMs)} ms together, the longest ${short(pauses.longestMs)} ms`,
+                'garbage collection pauses',
+                `${pauses.count}, total ${short(pauses.totalMs)} ms, longest ${short(pauses.longestMs)} ms`,
               ],
             ],
           },
@@ -91,7 +91,7 @@ export async function crowd(rig: Rig): Promise<Report> {
   );
 }
 
-/** Runs `run` while the broker is asked what Prometheus and the operator ask. */
+/** Runs `run` while polling the endpoints that Prometheus and the operator read. */
 async function monitored<T>(httpPort: number, run: () => Promise<T>): Promise<T> {
   let running = true;
   const ask = async (): Promise<void> => {

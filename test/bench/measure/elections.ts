@@ -12,24 +12,26 @@ import type { Rig } from '../rig.ts';
 
 const TEXT = `
 Three brokers on three NATS servers, with three replicas. A requester publishes a task every ${EVERY_MS} ms to one mailbox, as in
-[shards that change their owner](moves.md). The server that leads the stream of that mailbox is killed (\`kill -9\`), and stays
-away. *Election* is the time until the stream has a new leader, and the cluster of servers too if tasks wait for that
-(servers wait for 4 to 9 s, drawn by lot); *pause* is the longest time
-from a publish to its worker. Every task is counted: all were completed, each once.
+[shard moves](moves.md). The server that leads the stream of that mailbox is killed (\`kill -9\`) and not restarted. Each row is
+one kill in a new cluster. The run fails unless every task completes exactly once.
+
+- **Election**: the time until the stream has a new leader, and the NATS cluster too if tasks had to wait for it. NATS
+  picks a random election timeout between 4 and 9 s.
+- **Pause**: the longest time from a publish to its delivery.
 `;
 
-/** How late the leader of the cluster may be noticed, in seconds. */
+/** The polling error in detecting the new leader of the NATS cluster, in seconds. */
 const PROBE_S = 0.06;
 
-/** Seconds from the kill until there is a new leader, and that the slowest task took. */
+/** Seconds from the kill to the new leader, and the latency of the slowest task. */
 interface Kill {
   readonly election: number;
   readonly pause: number;
 }
 
-/** Measures how much longer clients wait for a NATS server that dies than JetStream takes to replace it. */
+/** Measures how much longer than the JetStream election clients wait when a NATS server is killed. */
 export async function elections(rig: Rig): Promise<Report> {
-  const turns = rig.quick ? 1 : 8;
+  const turns = rig.quick ? 1 : 3;
   const kills: Kill[] = [];
   for (let turn = 1; turn <= turns; turn++) {
     rig.tell(`kill ${turn} of ${turns}`);
@@ -45,18 +47,16 @@ export async function elections(rig: Rig): Promise<Report> {
   const more = kills.map(({ election, pause }) => pause - election);
   return {
     text: TEXT,
-    targets: [
+    results: [
       {
-        measure: 'pause after the kill -9 of a NATS server, three replicas',
-        reach: "≤ JetStream's own election + 1 s",
-        got: `election + ${median(more).toFixed(2)} s, at most + ${Math.max(...more).toFixed(2)} s`,
-        reached: Math.max(...more) <= 1,
+        name: 'Pause after `kill -9` of a NATS server, three replicas',
+        value: `the election + ${median(more).toFixed(2)} s (median), at most + ${Math.max(...more).toFixed(2)} s`,
       },
     ],
     tables: [
       {
         title: 'Seconds',
-        columns: ['election', 'pause', 'more'],
+        columns: ['election', 'pause', 'difference'],
         rows: kills.map(({ election, pause }) =>
           [election, pause, pause - election].map((s) => s.toFixed(2)),
         ),
@@ -69,7 +69,7 @@ export async function elections(rig: Rig): Promise<Report> {
 
 async function killLeader(servers: readonly NatsServer[], port: number): Promise<Kill> {
   const trickle = await Trickle.start(port);
-  // The shards spread out meanwhile.
+  // Lets the shards spread over the brokers.
   await sleep(4000);
   const { shard } = await trickle.hub.call(Broker.method.locate, { mailbox: MAILBOX });
   const stream = streamName('agenthub', shard);
@@ -87,11 +87,11 @@ async function killLeader(servers: readonly NatsServer[], port: number): Promise
     elected.next().then(seconds),
     clusterLeader(jsm).then(seconds),
   ]);
-  // Other streams may find their leaders later, and that could stop the tasks again.
+  // Other streams may elect their leaders later, which could pause the tasks again.
   await sleep(6000);
   await Promise.all([trickle.finish(), witness.close()]);
   const pause = trickle.slowest / 1000;
-  // Tasks that went on before the cluster had its leader have not waited for that one.
+  // If tasks resumed before the NATS cluster had a leader, that election did not delay them.
   return { election: ofCluster < pause + PROBE_S ? Math.max(ofStream, ofCluster) : ofStream, pause };
 }
 
@@ -99,11 +99,11 @@ async function leaderOf(servers: readonly NatsServer[], stream: string): Promise
   const nats = await connect({ servers: servers[0]!.url });
   const { cluster } = await (await nats.jetstreamManager()).streams.info(stream);
   await nats.close();
-  // They are called n0, n1 and n2.
+  // The servers are named n0, n1 and n2.
   return servers[Number(cluster!.leader!.slice(1))]!;
 }
 
-/** Resolves when the servers have a leader: only that one answers for the account. */
+/** Resolves when the NATS cluster has a leader. Only the leader answers requests for account information. */
 async function clusterLeader(jsm: JetStreamManager): Promise<void> {
   while (!(await jsm.getAccountInfo().catch(() => sleep(10))));
 }

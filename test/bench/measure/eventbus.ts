@@ -3,6 +3,7 @@ import type { BusDone } from '../load/bus.ts';
 import { goBusLoad } from '../load/gobus.ts';
 import { withNats } from '../nats.ts';
 import type { Report } from '../report.ts';
+import { timing } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
 import type { Run } from '../run.ts';
 import { measured } from '../run.ts';
@@ -11,19 +12,21 @@ const CONCURRENCY = 256;
 const CONNECTIONS = 4;
 
 const TEXT = `
-Unary \`eventbus.EventBus/PublishTask\` with ${CONCURRENCY} calls in progress on ${CONNECTIONS} connections: a call is
-answered when its task is in the file log and flushed to the device. A subscriber (\`SubscribeToTasks\`), in the same
-process as the callers, gets the tasks; after the run it is counted whether one that was accepted has not come.
-**Bare grpc-js**: the same calls with the same bytes to a server whose handler answers at once with 8 bytes and reads
-nothing; without the subscriber. **Clients in Go** cost a third of those in Node, which use up most of a processor
-here; with them, the broker is also measured with its log in NATS JetStream (one server, file storage). Contenders take turns, each time in new processes; figures are medians of the turns.
+Unary \`eventbus.EventBus/PublishTask\` with ${CONCURRENCY} concurrent calls on ${CONNECTIONS} connections. A call returns when its task is in the
+file log and synced to disk. A subscriber (\`SubscribeToTasks\`) in the process of the callers receives the tasks, and every
+accepted task that it does not receive counts as lost.
+
+- **Bare grpc-js** does nothing: the same Node clients send the same bytes to a grpc-js server whose handler returns 8 bytes at
+  once without decoding the request. It has no subscriber. The ratio is the median of the ratios within each turn.
+- **Go clients** need about a third of the CPU time of Node clients, which use most of a core here. With them, the broker is
+  also measured on JetStream (one server, file storage).
 `;
 
-/** Measures calls of the event bus per second, compared with calls that do nothing. */
+/** Measures unary publishes per second, relative to a grpc-js server that does nothing. */
 export async function eventbus(rig: Rig): Promise<Report> {
   const [turns, span] = rig.quick
     ? [1, { warmMs: 1000, measureMs: 2000 }]
-    : [5, { warmMs: 4000, measureMs: 6000 }];
+    : [3, { warmMs: 3500, measureMs: 3500 }];
   const load = { ...span, concurrency: CONCURRENCY, connections: CONNECTIONS };
   const broker: Run[] = [];
   const bare: Run[] = [];
@@ -52,9 +55,9 @@ export async function eventbus(rig: Rig): Promise<Report> {
         bare.push((await measured(peer, () => maker.ask('bareCallLoad', { ...load, port }))).run);
       }),
     );
-    rig.tell(`turn ${turn} of ${turns}: clients in Go`);
+    rig.tell(`turn ${turn} of ${turns}: Go clients`);
     go!.push(await rig.broker({}, fromGo));
-    rig.tell(`turn ${turn} of ${turns}: clients in Go, log in NATS`);
+    rig.tell(`turn ${turn} of ${turns}: Go clients, JetStream`);
     await withNats(async ({ url }) => {
       nats!.push(await rig.broker({ 'data-log': 'jetstream', 'nats-servers': url }, fromGo));
     });
@@ -64,36 +67,27 @@ export async function eventbus(rig: Rig): Promise<Report> {
   const sum = (key: keyof (typeof counts)[number]): number =>
     counts.reduce((all, each) => all + each[key], 0);
   return {
-    text: TEXT,
-    targets: [
+    text: TEXT + timing(turns, span),
+    results: [
       {
-        measure: 'eventbus unary PublishTask, durable, delivered to a subscriber',
-        reach: '≥ 0.8 × no-op grpc-js, none lost',
-        got: `${ratio.toFixed(2)} × (${short(perSecond(broker))}/s), ${sum('lost')} lost of ${short(sum('accepted'))}`,
-        reached: ratio >= 0.8 && sum('lost') === 0,
+        name: 'Unary publishes from Node clients, file log',
+        value: `${short(perSecond(broker))}/s, ${ratio.toFixed(2)} × a grpc-js server that does nothing`,
       },
       {
-        measure: 'the same with a log in NATS, clients in Go counted in',
-        reach: '≥ 20,000/s, none lost',
-        got: `${short(perSecond(nats!))}/s`,
-        reached: perSecond(nats!) >= 20_000 && sum('lost') === 0,
+        name: 'Unary publishes from Go clients',
+        value: `${short(perSecond(go!))}/s on the file log, ${short(perSecond(nats!))}/s on JetStream`,
       },
+      { name: 'Unary publishes that were lost', value: `${sum('lost')} of ${short(sum('accepted'))}` },
     ],
     tables: [
       {
-        title: 'Calls a second',
-        columns: [
-          '',
-          'calls/s',
-          'lowest – highest',
-          'CPU of the peer, µs a call',
-          'CPU of the load, µs a call',
-        ],
+        title: 'Calls per second',
+        columns: ['', 'calls/s', 'range', 'server CPU, µs/call', 'client CPU, µs/call'],
         rows: [
-          row('broker', broker),
-          row('bare grpc-js', bare),
-          row('broker, clients in Go', go!),
-          row('broker, clients in Go, log in NATS', nats!),
+          row('broker, Node clients', broker),
+          row('bare grpc-js, Node clients', bare),
+          row('broker, Go clients', go!),
+          row('broker on JetStream, Go clients', nats!),
         ],
       },
     ],

@@ -6,25 +6,22 @@ import type { Report } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
 
 const TEXT = `
-One program has as many agents in one session of the SDK as a broker allows by default, and each of them works on a task
-that takes long. Then things happen to all of them at once. A broker has one thread, so while it deals with that, all
-its other clients wait: the table has the longest time for which a broker did nothing else.
+One SDK session hosts as many agents as a broker allows by default, each holding a long-running task. Each event in the table
+then affects all agents at once. A broker has one thread, so its other clients wait meanwhile. The table shows the longest
+event loop stall during each event, from one run.
 
-- **by name**: each agent has a mailbox of its own. **by capability**: all of them share one.
-- **on NATS**: two brokers, of which the program is connected to the first. They restart one after the other, so each
-  shard moves to the other broker and back.
+- **By name**: each agent has its own mailbox. **By capability**: all agents share one.
+- **JetStream**: two brokers, with the session on the first. They restart one after the other, so each shard moves to the
+  other broker and back.
 `;
 
-/** Below this, no broker seems dead to the others, and no owner stops delivering. */
-const STALL_MS = 500;
-
-/** A stall is only seen if the broker has been at rest before and after it. */
+/** A stall is only detected if the event loop is idle before and after it. */
 const SETTLE_MS = 500;
 
-/** By event: for how long a broker did nothing else, in milliseconds. */
+/** The longest event loop stall by event, in milliseconds. */
 type Stalls = Record<string, number>;
 
-/** Measures how long a broker is held up when thousands of busy agents come, go, or lose their connection. */
+/** Measures event loop stalls when thousands of busy agents attach, leave or lose their connection. */
 export async function fleet(rig: Rig): Promise<Report> {
   const count = rig.quick ? 1000 : 10_000;
   const addressed = {
@@ -43,7 +40,7 @@ export async function fleet(rig: Rig): Promise<Report> {
     };
     await measure(how, 1, {});
     await withNats(({ url }) =>
-      measure(`${how}, on NATS`, 2, {
+      measure(`${how}, JetStream`, 2, {
         'data-log': 'jetstream',
         'nats-servers': url,
         'cluster-sessions': 'stay',
@@ -54,17 +51,15 @@ export async function fleet(rig: Rig): Promise<Report> {
   const longest = Math.max(...all.flatMap((each) => Object.values(each)));
   return {
     text: TEXT,
-    targets: [
+    results: [
       {
-        measure: `longest stall while ${short(count)} busy agents of one session come, go, or lose their connection`,
-        reach: `≤ ${STALL_MS} ms`,
-        got: `${short(longest)} ms`,
-        reached: longest <= STALL_MS,
+        name: `Longest stall while ${short(count)} busy agents attach, reconnect or leave`,
+        value: `${short(longest)} ms`,
       },
     ],
     tables: [
       {
-        title: 'Longest stall of a broker, in milliseconds',
+        title: 'Longest event loop stall in ms',
         columns: ['', ...Object.keys(stalls)],
         rows: Object.keys(all[0] ?? {}).map((event) => [event, ...all.map((each) => short(each[event]!))]),
       },
@@ -93,28 +88,28 @@ async function events(
   };
   await rig.load(async (first) => {
     await first.ask('fillLoad', { ...usual(mailboxes, 'task'), port, tasks: mailboxes.length, first: 0 });
-    await during('they attach, and take their tasks', async () => {
+    await during('agents attach and receive tasks', async () => {
       await first.ask('startFleet', { port, mailboxes });
       await first.ask('whenFleetIsBusy', undefined);
     });
-    await during('their connection breaks', () => first.ask('interruptFleet', undefined));
+    await during('the connection breaks', () => first.ask('interruptFleet', undefined));
     await during('the brokers restart', async () => {
       for (const { child } of brokers) await child.ask('restart', undefined);
       const aborted = await first.ask('abortedInFleet', undefined);
       if (aborted > 0) throw new Error(`${aborted} agents have lost their tasks`);
     });
-    await during('they stop, and hand their tasks back', () => first.ask('closeFleet', 'hand back'));
+    await during('agents stop and release their tasks', () => first.ask('closeFleet', 'hand back'));
   });
   await rig.load(async (doomed) => {
     await doomed.ask('startFleet', { port, mailboxes });
     await doomed.ask('whenFleetIsBusy', undefined);
     await rig.load(async (heir) => {
       await heir.ask('startFleet', { port, mailboxes });
-      await during('their program is killed, and another gets the tasks', async () => {
+      await during('the client is killed and another takes over', async () => {
         doomed.kill();
         await heir.ask('whenFleetIsBusy', undefined);
       });
-      await during('they complete their tasks, and stop', () => heir.ask('closeFleet', 'complete'));
+      await during('agents complete their tasks and stop', () => heir.ask('closeFleet', 'complete'));
     });
   });
   return stalls;

@@ -1,17 +1,20 @@
 import { short } from '../figures.ts';
 import { agents, usual } from '../load/shapes.ts';
 import type { Report } from '../report.ts';
+import { durations } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import { watched } from '../watch.ts';
 
 const TEXT = `
-CPU time of the broker's process (all threads) for one task from its publish to its completion, in the closed loop of
-the measurement \`native\`: 150-byte tasks in batches of 100, file log with fsync. *Agents*: tasks go to one agent after
-the other, so with many agents each batch goes to 100 mailboxes; the agents share sessions, up to 1,000 in one. *Workers*: as many
-agents, but all of them take turns at one capability. *Backlog*: tasks
-that are queued in the 16 mailboxes before the work begins; for each one completed a new one comes behind them.
-Contenders take turns. Other programs on the machine can only add to a cost, so each figure is the lowest of its turns.
-What the load's own process uses is not in it.
+CPU time of the broker process (all threads) per task from publish to completion, in the closed loop of
+[session throughput](native.md): tasks of 150 bytes in batches of 100, on a file log that syncs every commit.
+
+- **Agents**: tasks go to the agents round-robin, so with many agents each batch goes to 100 mailboxes. Up to 1,000 agents share
+  a session.
+- **Workers**: all agents share one capability.
+- **Backlog**: tasks are queued in 16 mailboxes before work begins, and each completed task is replaced by a new one.
+
+Other programs can only add to a cost, so each figure is the best of its turns. The CPU time of the clients is not included.
 `;
 
 interface Point {
@@ -19,14 +22,14 @@ interface Point {
   readonly perSecond: number;
 }
 
-/** Measures whether a task costs more when there are many agents, or many tasks. */
+/** Measures how the CPU time per task depends on the number of agents and queued tasks. */
 export async function growth(rig: Rig): Promise<Report> {
   const [turns, span] = rig.quick
     ? [1, { warmMs: 1000, measureMs: 1000 }]
-    : // The ids that a broker remembers reach their limit after some seconds, and then V8 compiles once more.
-      [5, { warmMs: 7000, measureMs: 3000 }];
-  const counts = rig.quick ? [10, 1000] : [10, 100, 1000, 10_000, 100_000];
-  const backlogs = rig.quick ? [0, 100_000] : [0, 10_000, 100_000, 1_000_000];
+    : // The deduplication window fills after a few seconds, and V8 then recompiles.
+      [2, { warmMs: 6000, measureMs: 2000 }];
+  const counts = rig.quick ? [10, 1000] : [10, 1000, 100_000];
+  const backlogs = rig.quick ? [0, 100_000] : [0, 1_000_000];
   const byAgents = new Map<number, Point[]>(counts.map((count) => [count, []]));
   const byWorkers = new Map<number, Point[]>([counts[0]!, counts.at(-1)!].map((count) => [count, []]));
   const byBacklog = new Map<number, Point[]>(backlogs.map((count) => [count, []]));
@@ -45,32 +48,32 @@ export async function growth(rig: Rig): Promise<Report> {
     }
   }
   return {
-    text: TEXT,
-    targets: [
-      target('agents', byAgents),
-      target('workers of one capability', byWorkers),
-      target('queued tasks', byBacklog),
+    text: `${TEXT}\n${turns} turns in new processes. ${durations(span)}`,
+    results: [
+      summary('agents', byAgents),
+      summary('workers of one capability', byWorkers),
+      summary('queued tasks', byBacklog),
     ],
     tables: [
       {
         title: 'By agents',
-        columns: ['agents', 'CPU, µs a task', '× the first', 'tasks/s'],
+        columns: ['agents', 'CPU, µs/task', '× the first', 'tasks/s'],
         rows: rows(byAgents),
       },
       {
         title: 'By workers of one capability',
-        columns: ['workers', 'CPU, µs a task', '× the first', 'tasks/s'],
+        columns: ['workers', 'CPU, µs/task', '× the first', 'tasks/s'],
         rows: rows(byWorkers),
       },
       {
         title: 'By backlog',
-        columns: ['queued tasks', 'CPU, µs a task', '× the first', 'tasks/s'],
+        columns: ['queued tasks', 'CPU, µs/task', '× the first', 'tasks/s'],
         rows: rows(byBacklog),
       },
     ],
     charts: [
       {
-        title: 'CPU time of one task',
+        title: 'CPU time per task',
         x: 'agents, or queued tasks',
         y: 'µs',
         logX: true,
@@ -126,14 +129,11 @@ function points(by: ReadonlyMap<number, readonly Point[]>): [number, number][] {
   return [...by].map(([count, all]) => [count, cost(all)]);
 }
 
-function target(what: string, by: ReadonlyMap<number, readonly Point[]>): Report['targets'][number] {
+function summary(what: string, by: ReadonlyMap<number, readonly Point[]>): Report['results'][number] {
   const costs = [...by.values()].map(cost);
   const counts = [...by.keys()];
-  const most = Math.max(...costs.map((each) => each / costs[0]!));
   return {
-    measure: `CPU time of a task, from ${short(counts[0]!)} to ${short(counts.at(-1)!)} ${what}`,
-    reach: 'flat, ±15 %',
-    got: `at most ${((most - 1) * 100).toFixed(0)} % more`,
-    reached: most <= 1.15,
+    name: `CPU per task with ${short(counts.at(-1)!)} ${what}`,
+    value: `${(costs.at(-1)! / costs[0]!).toFixed(2)} × that with ${short(counts[0]!)}`,
   };
 }

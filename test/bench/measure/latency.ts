@@ -9,24 +9,23 @@ const TASK_BYTES = 150;
 const RECORD_BYTES = 256;
 
 const TEXT = `
-One task of ${TASK_BYTES} bytes at a time: from the write of the publish frame to the moment that the worker, which
-lives in the same process as the publisher, has its delivery. It is then completed, and when that is acknowledged
-the next one follows. With the file log a task is delivered only after it was flushed to the device, so a write of
-${RECORD_BYTES} bytes with fdatasync, one after the other in the same folder, stands beside it: blocking, which is
-the device and the file system alone; and through Node's thread pool, as the broker does it if a commit is large or the disk slow.
-*Bare grpc-js* is the same way through a peer that does nothing: a message to it on one stream, and one from it on
-another. All take turns; a figure is the median of the turns.
+One task of ${TASK_BYTES} bytes at a time, from writing the publish frame until the worker, in the same process as the publisher,
+receives the delivery. The next task follows when the completion is acknowledged. Baselines:
+
+- **Write and fdatasync**: the file log delivers a task only after syncing it, so these rows show sequential writes of
+  ${RECORD_BYTES} bytes in the same folder. Blocking calls measure the disk and the file system alone. The broker uses Node's thread pool.
+- **Bare grpc-js**: a server that does nothing but answer a message on one stream with a message on another.
 `;
 
-/** Measures how long one task takes from its publisher to its worker. */
+/** Measures the latency of a single task from its publisher to its worker. */
 export async function latency(rig: Rig): Promise<Report> {
-  const [turns, warm, count] = rig.quick ? [1, 200, 500] : [5, 5000, 5000];
+  const [turns, warm, count] = rig.quick ? [1, 200, 500] : [3, 3000, 3000];
   const samples = new Map<string, number[][]>();
   const note = (name: string, values: number[]): void => {
     samples.set(name, [...(samples.get(name) ?? []), values]);
   };
   for (let turn = 1; turn <= turns; turn++) {
-    rig.tell(`turn ${turn} of ${turns}: the device`);
+    rig.tell(`turn ${turn} of ${turns}: disk`);
     await rig.load(async (load) => {
       const folder = mkdtempSync(join(rig.folder, 'flush-'));
       const { blocking, pooled } = await load.ask('flushLoad', { folder, bytes: RECORD_BYTES, count });
@@ -54,26 +53,15 @@ export async function latency(rig: Rig): Promise<Report> {
     median((samples.get(name) ?? []).map((turn) => quantile(turn, q)));
   const memory = of('memory log', 0.5);
   const file = of('file log', 0.5);
-  const device = of('write and fdatasync, blocking', 0.5);
   return {
-    text: TEXT,
-    targets: [
-      {
-        measure: 'latency, 1 in flight, publish → delivered, memory log',
-        reach: 'p50 ≤ 0.25 ms',
-        got: `${memory.toFixed(3)} ms`,
-        reached: memory <= 0.25,
-      },
-      {
-        measure: 'latency, 1 in flight, publish → delivered, file log',
-        reach: 'p50 ≤ device fsync + 0.3 ms',
-        got: `${file.toFixed(3)} ms = ${device.toFixed(3)} + ${(file - device).toFixed(3)} ms`,
-        reached: file <= device + 0.3,
-      },
+    text: `${TEXT}\nFigures are medians of ${turns} turns in new processes, each with ${count} tasks after a warm-up of ${warm}.`,
+    results: [
+      { name: 'Single-task latency, memory log', value: `p50 ${memory.toFixed(3)} ms` },
+      { name: 'Single-task latency, file log', value: `p50 ${file.toFixed(3)} ms` },
     ],
     tables: [
       {
-        title: 'Milliseconds',
+        title: 'Latency in ms',
         columns: ['', 'p50', 'p90', 'p99', 'p99.9'],
         rows: [...samples.keys()].map((name) => [
           name,

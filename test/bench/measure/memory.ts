@@ -2,20 +2,19 @@ import type { Child } from '../child.ts';
 import type { BrokerCalls } from '../broker/main.ts';
 import { agents, usual } from '../load/shapes.ts';
 import { short } from '../figures.ts';
-import type { Report, Target } from '../report.ts';
+import type { Report } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import type { Usage } from '../usage.ts';
 
 const TEXT = `
-How much larger the broker's process has become by many of a kind, divided by their number, after garbage was
-collected. Objects and buffers are what V8 and Node count as live; RSS, what the system counts, has also what is
-reserved for later, and is coarser. The log is the file log.
+The growth of the broker process after adding many items of one kind and collecting garbage, divided by the number of items.
+One run each, on the file log. _Objects and buffers_ is what V8 and Node count as live. RSS also includes reserved memory, and
+is less precise.
 
-- **Idle attached agent**: agents attached to mailboxes of their own, in 10 sessions, nothing queued.
-- **Queued task**: tasks of 150 bytes in 16 mailboxes that nobody works on. The log's record of the task is kept in
-  memory: what it has beside the 150 bytes counts as index.
-- **Idle mailbox**: as many tasks, each in a mailbox of its own, beside the same tasks in 16 mailboxes: the
-  difference.
+- **Idle attached agent**: agents attached to their own empty mailboxes, in 10 sessions.
+- **Queued task**: tasks of 150 bytes in 16 mailboxes without workers. The log record of a task stays in memory. Everything
+  beyond the 150 bytes counts as overhead.
+- **Idle mailbox**: the difference between tasks in one mailbox each and the same tasks in 16 mailboxes.
 `;
 
 /** Measures how much memory agents, mailboxes and tasks take. */
@@ -30,7 +29,7 @@ export async function memory(rig: Rig): Promise<Report> {
   const task = await grown(rig, tasks, (load, port) =>
     load('fillLoad', { ...usual(agents(16)), port, tasks, first: 0 }),
   );
-  rig.tell(`${many} tasks in as many mailboxes`);
+  rig.tell(`${many} tasks in one mailbox each`);
   const apart = await grown(rig, many, (load, port) =>
     load('fillLoad', { ...usual(agents(many), 'task'), port, tasks: many, first: 0 }),
   );
@@ -42,19 +41,19 @@ export async function memory(rig: Rig): Promise<Report> {
   const index = task.live - 150;
   return {
     text: TEXT,
-    targets: [
-      target('idle mailbox', mailbox.live, 1024),
-      target('queued task, index beside the payload', index, 200),
-      target('idle attached agent in a shared session', agent.live, 1024),
+    results: [
+      { name: 'Memory per idle mailbox', value: `${short(mailbox.live)} B` },
+      { name: 'Memory per queued task, beyond the task itself', value: `${short(index)} B` },
+      { name: 'Memory per idle attached agent', value: `${short(agent.live)} B` },
     ],
     tables: [
       {
-        title: 'Bytes each',
+        title: 'Bytes per item',
         columns: ['', 'number', 'objects and buffers', 'RSS'],
         rows: [
           ['idle mailbox', short(many), short(mailbox.live), short(mailbox.rss)],
-          ['queued task of 150 bytes, all in all', short(tasks), short(task.live), short(task.rss)],
-          ['queued task, index', short(tasks), short(index), short(task.rss - 150)],
+          ['queued task of 150 bytes, total', short(tasks), short(task.live), short(task.rss)],
+          ['queued task, overhead', short(tasks), short(index), short(task.rss - 150)],
           ['idle attached agent', short(many), short(agent.live), short(agent.rss)],
         ],
       },
@@ -66,7 +65,7 @@ export async function memory(rig: Rig): Promise<Report> {
 
 type Ask = Parameters<Parameters<Rig['load']>[0]>[0]['ask'];
 
-/** By how many bytes each of `count` additions enlarges a new broker. */
+/** The memory growth of a new broker per added item, in bytes. */
 function grown(
   rig: Rig,
   count: number,
@@ -84,12 +83,8 @@ function grown(
   );
 }
 
-/** The usage, after a pause in which running work can end. */
+/** The usage after a pause that lets pending work finish. */
 async function settled(child: Child<BrokerCalls>): Promise<Usage> {
   await new Promise((resolve) => setTimeout(resolve, 1500));
   return child.ask('usage', { collect: true });
-}
-
-function target(measure: string, got: number, most: number): Target {
-  return { measure, reach: `≤ ${short(most)} B`, got: `${short(got)} B`, reached: got <= most };
 }

@@ -7,10 +7,10 @@ import type { Report } from '../report.ts';
 import type { Rig, RunningBroker } from '../rig.ts';
 
 const TEXT = `
-Three brokers on one NATS server. A requester publishes a task every ${EVERY_MS} ms to one mailbox; requester and worker are
-connected to the third broker. The pause is the longest time between two completions while the shard of that mailbox
-moves between the first two brokers (\`agenthub shards move\`), and while its owner is killed (\`kill -9\`), with the default
-\`cluster.deadAfterMs\` of 1.75 s. Every task is counted: all were completed, each once.
+Three brokers on one NATS server. A requester publishes a task every ${EVERY_MS} ms to one mailbox. Requester and worker connect to
+the third broker. The pause is the longest time between two completions: during each planned move of the mailbox's shard
+between the first two brokers (\`agenthub shards move\`), and once after its owner is killed (\`kill -9\`), with the default
+\`cluster.deadAfterMs\` of 1.75 s. The run fails unless every task completes exactly once.
 `;
 
 /** Measures how long clients wait while a shard changes its owner. */
@@ -24,23 +24,15 @@ export async function moves(rig: Rig): Promise<Report> {
       3,
       (brokers) => measured(rig, brokers, times),
     );
-    const p99 = quantile(planned, 0.99);
     const longest = Math.max(...unplanned);
     return {
       text: TEXT,
-      targets: [
+      results: [
         {
-          measure: 'pause of a planned move of one shard',
-          reach: 'p99 ≤ 200 ms',
-          got: `p50 ${short(quantile(planned, 0.5))} ms, p99 ${short(p99)} ms`,
-          reached: p99 <= 200,
+          name: `Pause during a planned shard move (${times} moves)`,
+          value: `p50 ${short(quantile(planned, 0.5))} ms, max ${short(Math.max(...planned))} ms`,
         },
-        {
-          measure: 'take-over after the kill -9 of a broker',
-          reach: '≤ 3 s',
-          got: `${short(longest / 1000)} s`,
-          reached: longest <= 3000,
-        },
+        { name: 'Pause after `kill -9` of a broker', value: `${short(longest / 1000)} s` },
       ],
       tables: [],
       charts: [

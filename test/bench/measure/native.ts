@@ -2,6 +2,7 @@ import { median, short, spread } from '../figures.ts';
 import { deliveryFrame } from '../load/bytes.ts';
 import type { BatchLoad } from '../load/batches.ts';
 import type { Report } from '../report.ts';
+import { timing } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import type { Run } from '../run.ts';
 import { measured } from '../run.ts';
@@ -25,26 +26,22 @@ const CONTENDERS: Readonly<Record<string, Contender>> = {
 };
 
 const TEXT = `
-One session publishes batches of ${BATCH} tasks of ${TASK_BYTES} bytes each (the whole serialized task), another
-one works: it completes whatever it gets. A task counts when its completion is acknowledged, which is after the
-task, its lease and its end are in the log, and, with the file log, flushed to the device. At most
-${OUTSTANDING} batches are on their way; each goes to one of ${MAILBOXES.length} mailboxes in turn. Broker and
-load are one process each. The load is made at the level of frames, whose bytes are prepared; the last row shows
-the same through the SDK (\`publishBatch\`, \`workBatch\`), which makes ids, encodes and checks every task.
+One session publishes batches of ${BATCH} tasks of ${TASK_BYTES} bytes (the whole serialized task), and another completes every task that
+it receives. A task counts when its completion is acknowledged. By then the task, its lease and its completion are in the log
+and, with the file log, synced to disk. At most ${OUTSTANDING} batches are in flight, round-robin over ${MAILBOXES.length} mailboxes. The broker and
+the load generator are one process each. The load generator sends prepared frames. The last row uses the SDK instead
+(\`publishBatch\`, \`workBatch\`), which generates ids, and encodes and validates every task.
 
-**Bare grpc-js** is the same process of load, against a peer that has one bidirectional method, with bytes as
-messages. Publisher to peer: the same ${BATCH}-task publish frames. Peer to worker, one for each: a prepared frame
-of as many bytes as ${BATCH} deliveries have. Worker to peer: a frame of as many bytes as ${BATCH} settlements
-have. An acknowledgement of a few bytes follows each frame that the peer gets. Neither side reads a byte of them,
-and nothing is stored. Both have the same HTTP/2 windows, wider than the defaults.
-
-Contenders take turns, each time in new processes; figures are medians of the turns.
+**Bare grpc-js** is the same load generator against a server with one bidirectional method that neither decodes nor stores
+anything. It receives the same publish frames, sends the worker a prepared frame of the size of ${BATCH} deliveries for each,
+and receives a frame of the size of ${BATCH} settlements. It acknowledges every frame with a few bytes, and has the same HTTP/2
+flow-control windows as the broker.
 `;
 
-/** Measures how many tasks per second get through, compared with the bytes alone. */
+/** Measures the throughput of sessions, relative to moving the same bytes through grpc-js. */
 export async function native(rig: Rig): Promise<Report> {
-  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 2500, measureMs: 5000 };
-  const turns = rig.quick ? 1 : 5;
+  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 2500, measureMs: 2000 };
+  const turns = rig.quick ? 1 : 3;
   const runs = new Map<string, Run[]>();
   for (let turn = 1; turn <= turns; turn++) {
     for (const [name, contender] of Object.entries(CONTENDERS)) {
@@ -60,26 +57,17 @@ export async function native(rig: Rig): Promise<Report> {
     fileRuns.map(({ perSecond }, turn) => perSecond / of('bare grpc-js')[turn]!.perSecond),
   );
   return {
-    text: TEXT,
-    targets: [
+    text: TEXT + timing(turns, span),
+    results: [
       {
-        measure: 'native session, batches of 100, 150-byte tasks, durable with fsync, to the completion',
-        reach: '≥ 250,000 tasks/s, or ≥ 0.6 × bare',
-        got: `${short(file)} tasks/s, ${ratio.toFixed(2)} × bare`,
-        reached: file >= 250_000 || ratio >= 0.6,
+        name: 'Session throughput, file log with fsync',
+        value: `${short(file)} tasks/s, ${ratio.toFixed(2)} × bare grpc-js`,
       },
     ],
     tables: [
       {
-        title: 'Tasks a second',
-        columns: [
-          '',
-          'tasks/s',
-          'lowest – highest',
-          '× bare',
-          'CPU of the peer, µs a task',
-          'CPU of the load, µs a task',
-        ],
+        title: 'Tasks per second',
+        columns: ['', 'tasks/s', 'range', '× bare', 'server CPU, µs/task', 'client CPU, µs/task'],
         rows: [...runs].map(([name, all]) => {
           const speeds = all.map(({ perSecond }) => perSecond);
           return [
@@ -95,7 +83,7 @@ export async function native(rig: Rig): Promise<Report> {
     ],
     charts: [
       {
-        title: 'Tasks a second, by turn',
+        title: 'Tasks per second, by turn',
         x: 'turn',
         y: 'tasks/s',
         series: [...runs].map(([name, all]) => ({

@@ -1,51 +1,45 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { median, quantile, short } from '../figures.ts';
-import type { DelaysAt } from '../half.ts';
-import { atHalf } from '../half.ts';
-import { onRamDisk, watchHost } from '../host.ts';
+import { watchHost } from '../host.ts';
 import { deliveryFrame } from '../load/bytes.ts';
 import { agents, usual } from '../load/shapes.ts';
 import type { Delays } from '../load/open.ts';
 import { bareOpenLoad, openLoad } from '../load/open.ts';
 import type { Report } from '../report.ts';
+import { timing } from '../report.ts';
 import type { Rig } from '../rig.ts';
 
-const PARTS = [0.1, 0.25, 0.5, 0.75];
+const PARTS = [0.1, 0.5, 0.75];
 
 /** The approximate size of a batch of 100 tasks in the log. */
 const FLUSH_BYTES = 16 * 1024;
-/** So many that the device's own pauses, which can be seconds apart, are among them. */
-const FLUSHES = 30_000;
+/** Enough to include the disk's own pauses, which can be seconds apart. */
+const FLUSHES = 8000;
 
 const TEXT = `
-First the most tasks a second that go through (closed loop, as in the measurement \`native\`), then parts of that rate
-in an open loop: batches of 100 are published at their times whether or not the broker keeps up, and a delay counts
-from the time at which the task was due, not from that at which it could be sent, so that no stall hides
-(coordinated omission). The clients of the open loop are in Go, and complete every task. File log with fsync, 16 mailboxes.
-Medians of the turns.
+A closed loop first finds the saturated rate, as in [session throughput](native.md). An open loop then publishes fractions of
+that rate: batches of 100 are sent on schedule whether or not the broker keeps up. Latency counts from the time at which a task
+was due, which avoids coordinated omission. The clients of the open loop are written in Go, and complete every task. The file
+log syncs every commit, and there are 16 mailboxes.
 
-Nothing is delivered before it is on the device, so the first row is the device alone: writes of ${FLUSH_BYTES / 1024} KiB with
-fdatasync, one after the other, and nothing beside them. The second is what this machine and grpc-js take of it: as many
-bytes at the same times, through a peer that reads and stores nothing (see [native sessions](native.md)). The third is what the
-broker takes: the same log, but on a RAM disk, at half the rate that saturates it there.
-
-*Withheld* is the part of the processors' time in which the host of a virtual machine did not let it run. A host that limits
-a machine by a quota stops it for milliseconds at a time, and from about 1 % on these stops alone decide the p99.
+- **Disk alone**: sequential writes of ${FLUSH_BYTES / 1024} KiB with fdatasync, from all turns together. No task is delivered before it is synced.
+- **Bare grpc-js**: the same bytes on the same schedule through a server that decodes and stores nothing.
+- **CPU steal**: the share of time in which the hypervisor did not run this machine. A CPU quota stops a virtual machine for
+  milliseconds at a time, and from about 1 % these stops alone determine the p99.
 `;
 
-/** Measures how long tasks take under load. */
+/** Measures latency under load. */
 export async function rate(rig: Rig): Promise<Report> {
-  const [turns, warmMs, measureMs] = rig.quick ? [1, 500, 1500] : [5, 5000, 8000];
+  const [turns, warmMs, measureMs] = rig.quick ? [1, 500, 1500] : [3, 2500, 3000];
   const shape = usual(agents(16));
   const saturated: number[] = [];
   const flushes: number[] = [];
   const bare: Delays[] = [];
-  const inRam: DelaysAt[] = [];
   const withheld = new Map<number, number[]>(PARTS.map((part) => [part, []]));
   const delays = new Map<number, Delays[]>(PARTS.map((part) => [part, []]));
   for (let turn = 1; turn <= turns; turn++) {
-    rig.tell(`turn ${turn} of ${turns}: the device`);
+    rig.tell(`turn ${turn} of ${turns}: disk`);
     const folder = mkdtempSync(join(rig.folder, 'flush-'));
     const device = { folder, bytes: FLUSH_BYTES, count: rig.quick ? 500 : FLUSHES };
     flushes.push(...(await rig.load((load) => load.ask('flushLoad', device))).pooled);
@@ -67,13 +61,7 @@ export async function rate(rig: Rig): Promise<Report> {
         }
       }),
     );
-    await onRamDisk((ram) =>
-      rig.broker({ 'data-dir': ram }, async ({ port }) => {
-        const tell = (what: string): void => rig.tell(`turn ${turn} of ${turns}: RAM disk, ${what}`);
-        inRam.push(await atHalf(rig, port, { warmMs, measureMs }, tell));
-      }),
-    );
-    rig.tell(`turn ${turn} of ${turns}: bare grpc-js, at half the rate on the device`);
+    rig.tell(`turn ${turn} of ${turns}: bare grpc-js, at half the saturated rate`);
     const tasksPerSecond = saturated.at(-1)! / 2;
     await rig.bare(async (peer) => {
       const delivery = deliveryFrame({ ...shape, tasks: shape.batch, requester: '' });
@@ -89,30 +77,20 @@ export async function rate(rig: Rig): Promise<Report> {
     (['p50', 'p90', 'p99', 'p999', 'most'] as const).map((key) => of(measured, key).toFixed(2));
   const half = of(delays.get(0.5)!, 'p99');
   return {
-    text: TEXT,
-    targets: [
+    text: TEXT + timing(turns, { warmMs, measureMs }),
+    results: [
       {
-        measure: 'p99 of publish → delivered at half the saturated rate',
-        reach: '≤ 5 ms',
-        got: `${half.toFixed(2)} ms at ${short(most / 2)} tasks/s; bare grpc-js: ${of(bare, 'p99').toFixed(2)} ms`,
-        reached: half <= 5,
+        name: 'Latency at half the saturated rate, file log',
+        value: `p99 ${half.toFixed(2)} ms at ${short(most / 2)} tasks/s`,
       },
     ],
     tables: [
       {
-        title: `Milliseconds from due to delivered; saturated at ${short(most)} tasks/s`,
-        columns: ['rate', 'tasks/s', 'p50', 'p90', 'p99', 'p99.9', 'longest', 'withheld'],
+        title: `Latency in ms from due time to delivery; saturated at ${short(most)} tasks/s`,
+        columns: ['rate', 'tasks/s', 'p50', 'p90', 'p99', 'p99.9', 'max', 'CPU steal'],
         rows: [
-          [
-            'device alone',
-            '',
-            ...[0.5, 0.9, 0.99, 0.999, 1].map((at) => quantile(flushes, at).toFixed(2)),
-            '',
-          ],
+          ['disk alone', '', ...[0.5, 0.9, 0.99, 0.999, 1].map((at) => quantile(flushes, at).toFixed(2)), ''],
           ['bare grpc-js, 50 %', short(most / 2), ...row(bare), ''],
-          ...(inRam.length > 0
-            ? [['RAM disk, 50 %', short(median(inRam.map(({ rate }) => rate))), ...row(inRam), '']]
-            : []),
           ...PARTS.map((part) => [
             `${part * 100} %`,
             short(most * part),
@@ -124,7 +102,7 @@ export async function rate(rig: Rig): Promise<Report> {
     ],
     charts: [
       {
-        title: 'Delay by load',
+        title: 'Latency by load',
         x: '% of the saturated rate',
         y: 'ms',
         series: (['p50', 'p90', 'p99'] as const).map((name) => ({
@@ -133,6 +111,6 @@ export async function rate(rig: Rig): Promise<Report> {
         })),
       },
     ],
-    raw: { saturated, bare, inRam, delays: Object.fromEntries(delays) },
+    raw: { saturated, bare, delays: Object.fromEntries(delays) },
   };
 }

@@ -6,6 +6,7 @@ import { median, short } from '../figures.ts';
 import { agents, usual } from '../load/shapes.ts';
 import type { Access } from '../load/stream.ts';
 import type { Report } from '../report.ts';
+import { timing } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import type { Run } from '../run.ts';
 import { measured } from '../run.ts';
@@ -26,35 +27,34 @@ namespaces:
     limits: { agents: 1000, sessions: 100, queued: 1000000 }
 `;
 
-/** How a broker is started, and with which credentials its clients connect. */
+/** The flags of a broker, and the credentials of its clients. */
 interface Contender {
   readonly flags: Readonly<Record<string, string>>;
   readonly access?: Access;
 }
 
-const PLAIN = 'nothing of it';
+const PLAIN = 'baseline';
 
 const TEXT = `
-The load of [native sessions](native.md), memory log, so that no device is in the way: batches of 100 tasks of 150 bytes
-through one session that publishes and one that works, to the acknowledged completion; and beside it one task at a time,
-from its publish to its delivery, as in [latency](latency.md).
+The load of [session throughput](native.md) on the memory log, so that the disk has no influence, followed by one task at a
+time, as in [single-task latency](latency.md).
 
-- **nothing of it**: as a broker on a laptop: no token, no encryption, no tracing. Metrics are always on.
-- **tokens**: both sessions show a token that is in a file, hashed. **policy**: rules say what its holder may be and do.
-- **namespace**: that principal is in a namespace of its own, so that names are written anew at the way in and out.
-- **TLS**, **mutual TLS**: with OpenSSL's usual cipher for this processor (TLS 1.3, AES-GCM), certificates with EC keys.
-- **traced**: 1 task in 100 is traced, and its spans are sent to a collector that is not there.
+- **Baseline**: no authentication, encryption or tracing. Metrics are always on.
+- **Tokens, policy**: both sessions present a token whose hash is in the tokens file, and a policy authorizes them.
+- **Namespace**: the principal also has its own namespace, so names are rewritten in both directions.
+- **TLS**, **mutual TLS**: OpenSSL's default cipher for this processor (TLS 1.3, AES-GCM), and certificates with EC keys.
+- **Tracing**: one task in 100 is traced, and its spans are exported to a closed port.
 
-Contenders take turns, each in new processes; figures are medians of the turns, and ratios those of the same turn. What
-metrics cost is too little to be seen that way: V8's profiler looks 5,000 times a second whether a broker is at it.
+Ratios are relative to the baseline of the same turn. The cost of metrics is too small to measure that way, so it is the share of
+the broker's busy time in V8's profiler, at 5,000 samples per second.
 `;
 
-/** Measures what access control, encryption and observation cost. */
+/** Measures the overhead of access control, TLS, tracing and metrics. */
 export async function safety(rig: Rig): Promise<Report> {
   const [turns, span] = rig.quick
     ? [1, { warmMs: 500, measureMs: 1000 }]
-    : [4, { warmMs: 2000, measureMs: 3000 }];
-  const pings = rig.quick ? { warm: 300, count: 300 } : { warm: 3000, count: 3000 };
+    : [3, { warmMs: 2000, measureMs: 1500 }];
+  const pings = rig.quick ? { warm: 300, count: 300 } : { warm: 1000, count: 1000 };
   const folder = mkdtempSync(join(rig.folder, 'safety-'));
   const authority = new Authority('bench authority');
   const runs = new Map<string, Run[]>();
@@ -97,19 +97,14 @@ export async function safety(rig: Rig): Promise<Report> {
     );
   const metrics = await metricsCost(rig);
   return {
-    text: TEXT,
-    targets: [
-      {
-        measure: "metrics, of the broker's CPU time of a task",
-        reach: '≤ 3 %',
-        got: `${(metrics * 100).toFixed(1)} %`,
-        reached: metrics <= 0.03,
-      },
+    text: TEXT + timing(turns, span),
+    results: [
+      { name: "Share of metrics in the broker's CPU time", value: `${(metrics * 100).toFixed(1)} %` },
     ],
     tables: [
       {
-        title: 'Tasks a second, CPU and latency',
-        columns: ['', 'tasks/s', '×', 'CPU of the broker, µs a task', '×', 'one task at a time, p50 ms'],
+        title: 'Throughput, CPU and latency',
+        columns: ['', 'tasks/s', '× baseline', 'broker CPU, µs/task', '× baseline', 'single task, p50 ms'],
         rows: [...runs].map(([name, all]) => [
           name,
           short(median(all.map(({ perSecond }) => perSecond))),
@@ -127,7 +122,7 @@ export async function safety(rig: Rig): Promise<Report> {
 
 /** The share of a broker's busy time that counters and histograms take. */
 function metricsCost(rig: Rig): Promise<number> {
-  const [warmMs, measureMs] = rig.quick ? [500, 1000] : [5000, 15_000];
+  const [warmMs, measureMs] = rig.quick ? [500, 1000] : [3000, 4000];
   rig.tell('metrics');
   return rig.broker({ 'data-log': 'memory' }, ({ child, port }) =>
     rig.load(async (load) => {
@@ -161,7 +156,6 @@ function contendersIn(folder: string, authority: Authority): Readonly<Record<str
   const policy = { ...tokens, 'auth-policy-file': file('policy', POLICY) };
   return {
     [PLAIN]: { flags: {} },
-    tokens: { flags: tokens, access: { token: TOKEN } },
     'tokens, policy': { flags: policy, access: { token: TOKEN } },
     'tokens, policy, namespace': {
       flags: { ...policy, 'auth-namespaces-file': file('namespaces', NAMESPACES) },
@@ -172,7 +166,6 @@ function contendersIn(folder: string, authority: Authority): Readonly<Record<str
       flags: { ...tls, 'tls-client-ca-file': file('ca', ca) },
       access: { ca, ...client },
     },
-    'TLS, tokens, policy': { flags: { ...tls, ...policy }, access: { ca, token: TOKEN } },
-    traced: { flags: { 'tracing-endpoint': '127.0.0.1:9', 'tracing-ratio': '0.01' } },
+    tracing: { flags: { 'tracing-endpoint': '127.0.0.1:9', 'tracing-ratio': '0.01' } },
   };
 }

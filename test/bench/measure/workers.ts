@@ -9,6 +9,7 @@ import type { BatchLoad } from '../load/batches.ts';
 import { withNats } from '../nats.ts';
 import { childrenOf, cpuOf, residentOf } from '../processes.ts';
 import type { Report } from '../report.ts';
+import { timing } from '../report.ts';
 import type { Rig } from '../rig.ts';
 import { sampled } from '../watch.ts';
 
@@ -17,12 +18,12 @@ const BATCH = 100;
 const OUTSTANDING = 128;
 const SHARDS = 16;
 const MAILBOXES = Array.from({ length: 16 }, (_, index) => `planner-${index}`);
-const WORKERS = [1, 2, 4];
+const WORKERS = [1, 2];
 
 /** A run, with the CPU time of a task in microseconds, by process. */
 interface Run {
   readonly perSecond: number;
-  /** The pod: its workers, and the process that supervises them. */
+  /** The pod: its broker processes and their supervisor. */
   readonly podUs: number;
   readonly natsUs: number;
   readonly loadUs: number;
@@ -38,36 +39,35 @@ type Span = { readonly warmMs: number; readonly measureMs: number };
 
 interface Way {
   readonly title: string;
-  /** Whether sessions are told to connect to the workers that own their mailboxes. */
+  /** Whether sessions are redirected to the process that owns their mailbox. */
   readonly pointed: boolean;
   readonly load: 'nativeLoad' | 'sdkLoad';
 }
 
 const WAYS: Readonly<Record<string, Way>> = {
-  shared: { title: 'All through the shared port', pointed: false, load: 'nativeLoad' },
+  shared: { title: 'Shared port', pointed: false, load: 'nativeLoad' },
   pointed: { title: 'Clients at the owners', pointed: true, load: 'sdkLoad' },
 };
 
 const TEXT = `
-One pod, \`agenthub serve --workers n\`, whose log is in NATS JetStream (one server, file storage, \`sync_interval: 1s\`). Batches of
-${BATCH} tasks of ${TASK_BYTES} bytes go to ${MAILBOXES.length} mailboxes in ${SHARDS} shards; a task counts when its completion is acknowledged. At most
-${OUTSTANDING} batches are on their way. One worker is \`agenthub serve\` as it always is: one process.
+One pod, \`agenthub serve --workers n\`, on JetStream (one server, file storage, \`sync_interval: 1s\`). Batches of ${BATCH} tasks of
+${TASK_BYTES} bytes go to ${MAILBOXES.length} mailboxes in ${SHARDS} shards, at most ${OUTSTANDING} batches at a time. A task counts when its completion is
+acknowledged. With \`--workers 1\` the broker is a single process without a supervisor.
 
-- **All through the shared port**: a publisher and four sessions that work, at the level of frames, each with a connection, which
-  workers get in turn. Nobody is pointed anywhere (\`cluster.address\` is not set), so most tasks go from worker to worker over NATS.
-- **Clients at the owners**: the same through the SDK, with a \`connect\` for each mailbox, to the worker that owns it. With
-  \`cluster.address\` a connection is pointed there by itself, if it has one busy mailbox. The client costs more, because it
-  makes ids, encodes and checks.
+- **Shared port**: one publisher and four worker sessions send prepared frames. Their connections are distributed round-robin
+  over the processes. \`cluster.address\` is not set, so no session is redirected, and most tasks are relayed over NATS.
+- **Clients at the owners**: the same load through the SDK, with one connection per mailbox to the process that owns it. With
+  \`cluster.address\`, a connection with one busy mailbox is redirected there automatically. The SDK costs more CPU, because it
+  generates ids, and encodes and validates tasks.
 
-**Read it so.** Pod, NATS and clients share the processors of this machine. Where _cores in use_ is close to their number, more
-workers can't make it faster here, whatever they would do elsewhere: then the CPU time of a task says what they cost, and _busiest process_
-what they win. One worker can't use more than about one core for tasks; workers are for pods where that one is full and other
-cores are not. CPU is that of all processes, the one that looks after the workers included; figures are medians of the turns.
+The pod, NATS and the clients share the cores of one machine. Where _cores in use_ approaches their number, more processes cannot
+raise the rate here. CPU per task then shows what they cost, and _busiest process_ what they gain: one process uses at most about
+one core. The CPU time of the pod includes the supervisor.
 `;
 
-/** Measures what it costs, and gains, if several brokers share a port. */
+/** Measures the cost and the gain of several broker processes behind one port. */
 export async function workers(rig: Rig): Promise<Report> {
-  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 2500, measureMs: 5000 };
+  const span = rig.quick ? { warmMs: 500, measureMs: 1000 } : { warmMs: 3000, measureMs: 2000 };
   const turns = rig.quick ? 1 : 3;
   const runs = new Map<string, Run[]>();
   for (let turn = 1; turn <= turns; turn++) {
@@ -83,16 +83,19 @@ export async function workers(rig: Rig): Promise<Report> {
   const of = (way: string, count: number, figure: keyof Run): number =>
     median((runs.get(nameOf(way, count)) ?? []).map((run) => run[figure]));
   return {
-    text: TEXT,
-    targets: [],
+    text: TEXT + timing(turns, span),
+    results: Object.entries(WAYS).map(([way, { title }]) => ({
+      name: `CPU per task with two processes: ${title.toLowerCase()}`,
+      value: `${(of(way, 2, 'podUs') / of(way, 1, 'podUs')).toFixed(2)} × one process`,
+    })),
     tables: Object.entries(WAYS).map(([way, { title }]) => ({
       title,
       columns: [
-        'workers',
+        'processes',
         'tasks/s',
-        'pod, µs a task',
-        'NATS, µs a task',
-        'clients, µs a task',
+        'pod, µs/task',
+        'NATS, µs/task',
+        'clients, µs/task',
         'busiest process of the pod, cores',
         'cores in use',
         'memory of the pod, MiB',
@@ -106,8 +109,8 @@ export async function workers(rig: Rig): Promise<Report> {
       ]),
     })),
     charts: Object.entries(WAYS).map(([way, { title }]) => ({
-      title: `${title}: CPU of a task`,
-      x: 'workers',
+      title: `${title}: CPU per task`,
+      x: 'processes',
       y: 'µs',
       series: (['podUs', 'natsUs', 'loadUs'] as const).map((figure) => ({
         name: { podUs: 'pod', natsUs: 'NATS', loadUs: 'clients' }[figure],
@@ -119,7 +122,7 @@ export async function workers(rig: Rig): Promise<Report> {
 }
 
 function nameOf(way: string, count: number): string {
-  return `${way}, ${count === 1 ? '1 worker' : `${count} workers`}`;
+  return `${way}, --workers ${count}`;
 }
 
 function measure(rig: Rig, span: Span, { pointed, load }: Way, count: number): Promise<Run> {
@@ -192,7 +195,7 @@ function cpuTimes(pids: readonly number[]): Readonly<Record<number, number>> {
   return Object.fromEntries(pids.map((pid) => [pid, cpuOf(pid)]));
 }
 
-/** Whether the shards are spread evenly over the workers. */
+/** Whether the shards are spread evenly over the processes. */
 async function settled(pod: ServeProcess, count: number): Promise<boolean> {
   const response = await fetch(`http://${pod.http}/capacity`);
   const text = await response.text();

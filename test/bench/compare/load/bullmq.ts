@@ -20,7 +20,7 @@ export async function openBullMq(
       ears.delivered(Buffer.from(data, 'latin1'));
       ears.completed(1);
     },
-    // After a silence of `lockDuration`, in milliseconds, a worker's job is given to another one.
+    // A job is reassigned when its worker has not renewed the lock for `lockDuration` milliseconds.
     { connection, concurrency: CONCURRENCY, lockDuration: 4000, stalledInterval: 1000, maxStalledCount: 10 },
   );
   queue.on('error', () => {});

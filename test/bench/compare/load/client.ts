@@ -26,9 +26,9 @@ export interface Ears {
 
 /** A publisher and a worker, each with its own connection. */
 export interface Client {
-  /** How many tasks are best published together. */
+  /** The preferred batch size. */
   readonly batch: number;
-  /** Publishes tasks. Says for each of them whether it was acknowledged, and never rejects. */
+  /** Publishes tasks, and returns for each whether it was acknowledged. Never rejects. */
   publish(payloads: readonly Buffer[]): Promise<readonly boolean[]>;
   close(): Promise<void>;
 }

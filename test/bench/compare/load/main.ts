@@ -19,7 +19,7 @@ import { openRabbitMq } from './rabbitmq.ts';
 export interface LoadOptions {
   readonly spec: ClientSpec;
   readonly payloadBytes: number;
-  /** The most tasks that are published and not completed yet. */
+  /** The maximum number of unfinished tasks. */
   readonly outstanding: number;
   readonly warmMs: number;
   readonly measureMs: number;
@@ -46,7 +46,7 @@ function open(spec: ClientSpec, ears: Ears): Promise<Client> {
   }
 }
 
-/** How many tasks to complete before measuring begins, because some workers need seconds to get going. */
+/** How many tasks to complete before measuring begins, because some workers need seconds to reach their rate. */
 const COLD = 500;
 
 /** A closed loop: measures how many tasks get through while a fixed number of them is unfinished. */
@@ -80,7 +80,7 @@ async function saturate({ spec, payloadBytes, outstanding, ...span }: LoadOption
   return { ...done, all: completed };
 }
 
-/** An open loop: publishes tasks when they are due, however slowly they are taken; in batches, unless `single`. */
+/** An open loop: publishes tasks on schedule, regardless of the consumer. Uses batches unless `single` is set. */
 async function paced(
   load: LoadOptions & { readonly perSecond: number; readonly single: boolean },
 ): Promise<Delay> {
@@ -159,7 +159,7 @@ async function endure({ spec, payloadBytes, outstanding }: LoadOptions): Promise
     }
   };
   await Promise.all(Array.from({ length: Math.max(1, outstanding / client.batch) }, lane));
-  // Until nothing has arrived for a while, which is longer than any server needs to notice that a worker is gone.
+  // Waits until no task has arrived for longer than any server needs to detect a lost worker.
   for (let [quiet, seen] = [0, -1]; quiet < 100 && (quiet < 10 || book.sums().lost > 0);) {
     await sleep(100);
     quiet = deliveries === seen ? quiet + 1 : 0;

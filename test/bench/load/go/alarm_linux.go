@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// alarm is a timer of Linux. Those of Go are up to a millisecond late, which would count as delays of the broker.
+// alarm is a Linux timerfd. Go's timers fire up to a millisecond late, which would count as latency of the broker.
 type alarm struct {
 	descriptor int
 	file       *os.File

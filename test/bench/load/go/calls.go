@@ -10,19 +10,20 @@ import (
 	"google.golang.org/grpc"
 )
 
-// calls makes unary calls, and counts what a subscriber gets of them. Each request is a template with a number in it.
+// calls makes unary calls, and counts the tasks that a subscriber receives. Each request is a template with a numeric
+// id.
 type calls struct {
 	Address     string
 	Connections int
 	Callers     int
 	WarmMs      int64
 	MeasureMs   int64
-	// The method, its request, and where the number is in it.
+	// The method, its request, and the offset of the id.
 	Call    string
 	Request []byte
 	Place   int
 	Digits  int
-	// The same for the subscription. A delivery has the number at Delivered.
+	// The subscription's method and request. Delivered is the offset of the id in a delivery.
 	Subscribe    string
 	Subscription []byte
 	Delivered    int
@@ -57,7 +58,7 @@ func (l calls) run() done {
 			lock.Unlock()
 		}
 	}()
-	// The broker does not tell when a subscription is active.
+	// Gives the subscription time to become active.
 	time.Sleep(500 * time.Millisecond)
 
 	begin := time.Now().Add(time.Duration(l.WarmMs) * time.Millisecond)

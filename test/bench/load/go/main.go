@@ -1,5 +1,5 @@
-// Command load makes load as programs in Go do, from messages that others have prepared. Its argument names the kind of
-// load. Its input and its output are JSON, see ../go.ts.
+// Command load generates load with grpc-go, from prepared messages. Its argument names the kind of load. Its input and
+// output are JSON; see ../go.ts.
 package main
 
 import (
@@ -23,7 +23,7 @@ func answer[Load, Result any](run func(Load) Result) {
 	must(json.NewEncoder(os.Stdout).Encode(run(asked)))
 }
 
-// Bytes instead of messages.
+// A codec that passes bytes through unchanged.
 type raw struct{}
 
 func (raw) Marshal(from any) ([]byte, error) { return *(from.(*[]byte)), nil }

@@ -13,7 +13,7 @@ import (
 // should have been sent meanwhile (https://www.scylladb.com/2021/04/22/on-coordinated-omission/).
 type open struct {
 	Address, Method string
-	// The first frames of the two streams, and how many attachments that of the worker asks for.
+	// The first frames of the two streams, and the number of attachments that the worker requests.
 	Publisher, Worker []byte
 	Attachments       int
 	// The batches, which are sent in turn. Their tasks get the ids First, First + 1 …
@@ -23,11 +23,11 @@ type open struct {
 	EveryMs   float64
 	// How many batches are sent, and how many of them are the warm-up.
 	Batches, Warm int
-	// If set, the peer is no broker. It answers each batch with a frame that is larger, and gets this for it.
+	// If set, the server is the bare one. It answers each batch with a larger frame, which is settled with these bytes.
 	BareSettlement []byte
 }
 
-// template has the serialized tasks of a batch, and where their ids are.
+// template holds the serialized tasks of a batch, and the offsets of their ids.
 type template struct {
 	Body []byte
 	IDs  []int
@@ -44,7 +44,7 @@ type delays struct {
 }
 
 func (l open) run() delays {
-	// One thread does it all, and collects garbage rarely: the broker needs the processors.
+	// One thread and infrequent garbage collection leave the cores to the broker.
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(400)
 	worker := connect(l.Address, l.Method, l.Worker)
