@@ -17,7 +17,7 @@ import type {
 } from '../../wire/records/owner-record.ts';
 import { readOwner, readOwnerHead } from '../../wire/records/owner-record.ts';
 import type { TasksVisitor } from '../../wire/records/tasks-record.ts';
-import { idHashesIn, readTasks } from '../../wire/records/tasks-record.ts';
+import { readTasks } from '../../wire/records/tasks-record.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
 
@@ -178,7 +178,6 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.arrival.accepted = accepted;
     this.names = names;
     this.batch = this.state.batches.open(this.sequence, this.bytes, entries);
-    if (this.state.knowing) this.state.dedup.prefetch(idHashesIn(this.bytes, entries));
   }
 
   entry(entry: Entry, index: number, source: number, number: number): void {

@@ -49,9 +49,6 @@ export class Dedup {
   private oldest = 0;
   private ringSize = 0;
 
-  /** Written by {@link prefetch}, so that the compiler does not leave out its reads. */
-  prefetched = 0;
-
   constructor(capacity = 65_536) {
     if (!Number.isInteger(capacity) || capacity < 1) {
       throw new HubError('invalid', 'capacity: must be a positive integer', { field: 'capacity' });
@@ -65,31 +62,14 @@ export class Dedup {
     return this.count;
   }
 
-  /** The size of the typed arrays in bytes. */
-  get byteLength(): number {
-    const entries = this.ids.byteLength + this.slots.byteLength;
-    const marks = this.outcomes.byteLength + this.inRing.byteLength;
-    return entries + marks + this.table.byteLength + this.ring.byteLength;
-  }
-
   /** The entry of an id, or -1 if it is not known. */
   find(a: number, b: number, c: number, d: number): number {
     return this.table[2 * this.cell(a, b, c, d)]! - 1;
   }
 
   /**
-   * Makes an id live with `slot`, and appends it to the ring, evicting the oldest id if the ring is full. An id that is
-   * already in the ring keeps its position.
-   */
-  accept(a: number, b: number, c: number, d: number, slot: number): number {
-    const entry = this.adopt(a, b, c, d, slot);
-    if (this.inRing[entry] === 0) this.enter(entry);
-    return entry;
-  }
-
-  /**
-   * Like {@link accept}, but only for an unknown id, which {@link move} then makes live. If the id is known, returns -1
-   * and changes nothing.
+   * Appends an unknown id to the ring, evicting the oldest id if the ring is full, and returns its entry, which
+   * {@link move} then makes live. If the id is known, returns -1 and changes nothing.
    */
   admit(a: number, b: number, c: number, d: number): number {
     const before = this.count;
@@ -97,26 +77,6 @@ export class Dedup {
     if (this.count === before) return -1;
     this.enter(entry);
     return entry;
-  }
-
-  /**
-   * Reads what {@link admit} will need for the ids in `hashes`, four words each. All of it is scattered in memory. Read
-   * for one id after the other, the processor would wait each time; here it fetches many at once.
-   */
-  prefetch(hashes: Uint32Array): void {
-    const { table, mask, ids, ring } = this;
-    const count = hashes.length / 4;
-    let seen = 0;
-    for (let at = 0; at < hashes.length; at += 4)
-      seen ^= table[2 * (fold(hashes[at]!, hashes[at + 1]!, hashes[at + 2]!, hashes[at + 3]!) & mask)]!;
-    // As many of the oldest ones will leave a full ring.
-    let next = this.oldest;
-    for (let left = this.ringSize + count - this.capacity; left > 0; left--) {
-      const at = 4 * ring[next]!;
-      seen ^= table[2 * (fold(ids[at]!, ids[at + 1]!, ids[at + 2]!, ids[at + 3]!) & mask)]!;
-      if (++next === ring.length) next = 0;
-    }
-    this.prefetched = seen;
   }
 
   /** Makes an id live with `slot`, without adding it to the ring. */

@@ -1,11 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
-import { readCheckpoint, writeCheckpoint } from '../../../../src/broker/owner/checkpoint.ts';
+import { type Checkpoint, readCheckpoint, writeCheckpoint } from '../../../../src/broker/owner/checkpoint.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';
 
 describe('a checkpoint', () => {
   const state = new ShardState(3);
   state.sequence = 2 ** 40;
-  state.dedup.finish(state.dedup.accept(1, 2, 3, 4, 9), 5);
+  state.dedup.finish(state.dedup.admit(1, 2, 3, 4), 5);
   state.undropped.set(2 ** 50, 2 ** 31);
   state.outbox.forwarded(2, 7);
   state.outbox.receive(1, 2 ** 35);
@@ -17,13 +17,13 @@ describe('a checkpoint', () => {
     expect(readCheckpoint(bytes)).toEqual({
       sequence: 2 ** 40,
       cut: 2 ** 40 + 1,
-      ring: expect.objectContaining({ length: 17 }),
+      ring: expect.objectContaining({ length: 17 }) as unknown as Uint8Array,
       undropped: [[2 ** 50, 2 ** 31]],
       forwarded: [0, 0, 7],
       received: [0, 2 ** 35, 0],
       awaiting: [...state.awaiting.entries()],
       answered: [...state.answered.entries()],
-    });
+    } satisfies Checkpoint);
     const again = new ShardState(3);
     again.dedup.importRing(readCheckpoint(bytes).ring);
     expect(again.dedup.outcome(again.dedup.find(1, 2, 3, 4))).toBe(5);

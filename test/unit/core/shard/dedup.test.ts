@@ -11,10 +11,23 @@ type Id = readonly [number, number, number, number];
 const id = (number: number): Id => [0, 0, 0xffffffff, Math.imul(number, 32)];
 const known = (dedup: Dedup, number: number): boolean => dedup.find(...id(number)) >= 0;
 
+/** Admits a new id and makes it live, as `ShardState.enqueue` does. */
+function accept(dedup: Dedup, words: Id, slot: number): number {
+  const entry = dedup.admit(...words);
+  dedup.move(entry, slot);
+  return entry;
+}
+
+/** The size of all typed arrays. */
+function bytesOf(dedup: Dedup): number {
+  const arrays = Object.values(dedup).filter((field) => ArrayBuffer.isView(field));
+  return arrays.reduce((sum, { byteLength }) => sum + byteLength, 0);
+}
+
 describe('the known task ids', () => {
   test('are the last accepted ones, in the order of acceptance', () => {
     const dedup = new Dedup(3);
-    for (let number = 1; number <= 5; number++) dedup.finish(dedup.accept(...id(number), number), number);
+    for (let number = 1; number <= 5; number++) dedup.finish(accept(dedup, id(number), number), number);
     expect([1, 2, 3, 4, 5].map((number) => known(dedup, number))).toEqual([false, false, true, true, true]);
     expect(dedup.size).toBe(3);
     expect(dedup.outcome(dedup.find(...id(4)))).toBe(4);
@@ -22,8 +35,8 @@ describe('the known task ids', () => {
 
   test('and the live ones, however old', () => {
     const dedup = new Dedup(2);
-    const first = dedup.accept(...id(1), 11);
-    for (let number = 2; number <= 9; number++) dedup.finish(dedup.accept(...id(number), number), 1);
+    const first = accept(dedup, id(1), 11);
+    for (let number = 2; number <= 9; number++) dedup.finish(accept(dedup, id(number), number), 1);
     expect(dedup.find(...id(1))).toBe(first);
     expect(dedup.slot(first)).toBe(11);
 
@@ -34,7 +47,7 @@ describe('the known task ids', () => {
 
   test('a finished id has its outcome and no slot', () => {
     const dedup = new Dedup();
-    const entry = dedup.accept(...id(1), 7);
+    const entry = accept(dedup, id(1), 7);
     expect([dedup.slot(entry), dedup.outcome(entry)]).toEqual([7, 0]);
     dedup.move(entry, 8);
     expect(dedup.slot(entry)).toBe(8);
@@ -46,7 +59,7 @@ describe('the known task ids', () => {
     const dedup = new Dedup(2);
     const first = dedup.admit(...id(1));
     dedup.move(first, 11);
-    for (let number = 2; number <= 3; number++) dedup.finish(dedup.accept(...id(number), number), 1);
+    for (let number = 2; number <= 3; number++) dedup.finish(accept(dedup, id(number), number), 1);
     expect([1, 2].map((number) => dedup.admit(...id(number)))).toEqual([-1, -1]);
     expect(dedup.slot(first)).toBe(11);
     dedup.finish(first, 4);
@@ -55,7 +68,7 @@ describe('the known task ids', () => {
 
   test('an adopted id is known while live, and takes no place in the ring', () => {
     const dedup = new Dedup(1);
-    dedup.finish(dedup.accept(...id(1), 1), 9);
+    dedup.finish(accept(dedup, id(1), 1), 9);
     const copied = dedup.adopt(...id(2), 2);
     expect(known(dedup, 1)).toBe(true);
     dedup.finish(copied, 9);
@@ -64,21 +77,21 @@ describe('the known task ids', () => {
 
   test('adopting a known id gives it a slot and leaves its place in the ring', () => {
     const dedup = new Dedup(2);
-    const entry = dedup.accept(...id(1), 1);
-    dedup.accept(...id(2), 2);
+    const entry = accept(dedup, id(1), 1);
+    accept(dedup, id(2), 2);
     dedup.finish(entry, 5);
     expect(dedup.adopt(...id(1), 3)).toBe(entry);
     expect(dedup.slot(entry)).toBe(3);
     dedup.finish(entry, 6);
     expect([dedup.slot(entry), dedup.outcome(entry)]).toEqual([NOT_LIVE, 6]);
     expect(known(dedup, 1)).toBe(true);
-    dedup.accept(...id(3), 3);
+    accept(dedup, id(3), 3);
     expect(known(dedup, 1)).toBe(false);
   });
 
   test('detaching ends a life and keeps the outcome of the one before', () => {
     const dedup = new Dedup(2);
-    const entry = dedup.accept(...id(1), 1);
+    const entry = accept(dedup, id(1), 1);
     dedup.finish(entry, 5);
     dedup.adopt(...id(1), 2);
     dedup.detach(entry);
@@ -97,7 +110,7 @@ describe('the known task ids', () => {
       [0, 0, 0, 1],
       [0, 0, 0, 0],
     ];
-    const entries = ids.map((words, slot) => dedup.accept(...words, slot));
+    const entries = ids.map((words, slot) => accept(dedup, words, slot));
     expect(new Set(entries).size).toBe(5);
     expect(ids.map((words) => dedup.slot(dedup.find(...words)))).toEqual([0, 1, 2, 3, 4]);
   });
@@ -111,11 +124,11 @@ describe('the known task ids', () => {
       return [out[0]!, out[1]!, out[2]!, out[3]!];
     };
     for (let number = 0; number < 2500; number++) {
-      dedup.finish(dedup.accept(...name(number), number), number % 256);
+      dedup.finish(accept(dedup, name(number), number), number % 256);
     }
     const copy = new Dedup(1000);
     copy.importRing(dedup.exportRing());
-    copy.accept(...name(2500), 1);
+    accept(copy, name(2500), 1);
     const numbers = Array.from({ length: 2501 }, (_, number) => number);
     const remembered = numbers.filter((number) => copy.find(...name(number)) >= 0);
     expect(remembered).toEqual(numbers.slice(1501));
@@ -124,13 +137,13 @@ describe('the known task ids', () => {
 
   test('importing keeps what is live, and drops what only the former ring held', () => {
     const source = new Dedup(4);
-    source.finish(source.accept(...id(1), 1), 3);
-    source.finish(source.accept(...id(2), 2), 4);
+    source.finish(accept(source, id(1), 1), 3);
+    source.finish(accept(source, id(2), 2), 4);
 
     const dedup = new Dedup(4);
-    const live = dedup.accept(...id(2), 22);
-    dedup.finish(dedup.accept(...id(8), 8), 1);
-    const alsoLive = dedup.accept(...id(9), 9);
+    const live = accept(dedup, id(2), 22);
+    dedup.finish(accept(dedup, id(8), 8), 1);
+    const alsoLive = accept(dedup, id(9), 9);
     dedup.importRing(source.exportRing());
 
     expect([1, 2, 8, 9].map((number) => known(dedup, number))).toEqual([true, true, false, true]);
@@ -143,7 +156,7 @@ describe('the known task ids', () => {
 
   test('importing more than fits keeps the last ones', () => {
     const source = new Dedup(5);
-    for (let number = 1; number <= 5; number++) source.accept(...id(number), number);
+    for (let number = 1; number <= 5; number++) accept(source, id(number), number);
     const dedup = new Dedup(2);
     dedup.importRing(source.exportRing());
     expect([3, 4, 5].map((number) => known(dedup, number))).toEqual([false, true, true]);
@@ -151,14 +164,14 @@ describe('the known task ids', () => {
 
   test('what is not an exported ring is refused and changes nothing', () => {
     const dedup = new Dedup();
-    dedup.accept(...id(1), 1);
+    accept(dedup, id(1), 1);
     expect(() => dedup.importRing(new Uint8Array(18))).toThrow(expect.objectContaining({ code: 'corrupt' }));
     expect(known(dedup, 1)).toBe(true);
   });
 
   test('an imported ring may stand anywhere in a buffer', () => {
     const source = new Dedup();
-    source.finish(source.accept(...id(7), 1), 2);
+    source.finish(accept(source, id(7), 1), 2);
     const ring = source.exportRing();
     const buffer = new Uint8Array(ring.length + 5);
     buffer.set(ring, 3);
@@ -170,24 +183,25 @@ describe('the known task ids', () => {
   test('take at most 60 bytes each, and none are leaked by turnover', () => {
     const dedup = new Dedup(20_000);
     for (let number = 0; number < 20_000; number++) {
-      dedup.finish(dedup.accept(...id(number), number), 1);
-      if (number > 1000 && dedup.byteLength > 60 * dedup.size) throw new Error(`too large at ${number}`);
+      dedup.finish(accept(dedup, id(number), number), 1);
+      if (number > 1000 && bytesOf(dedup) > 60 * dedup.size) throw new Error(`too large at ${number}`);
     }
-    const full = dedup.byteLength;
+    const full = bytesOf(dedup);
+    expect(full).toBeGreaterThan(16 * dedup.size);
     for (let number = 0; number < 100_000; number++) {
-      dedup.finish(dedup.accept(...id(number + 20_000), 1), 1);
+      dedup.finish(accept(dedup, id(number + 20_000), 1), 1);
     }
     expect(dedup.size).toBe(20_000);
-    expect(dedup.byteLength).toBeLessThan(full * 1.3);
+    expect(bytesOf(dedup)).toBeLessThan(full * 1.3);
   });
 
   test('leave room for others when they are forgotten, many at a time', () => {
     const dedup = new Dedup(1);
     const wave = () => Array.from({ length: 10_000 }, (_, number) => dedup.adopt(...id(number), number));
     wave().forEach((entry) => dedup.detach(entry));
-    const full = dedup.byteLength;
+    const full = bytesOf(dedup);
     wave().forEach((entry) => dedup.detach(entry));
-    expect([dedup.size, dedup.byteLength]).toEqual([0, full]);
+    expect([dedup.size, bytesOf(dedup)]).toEqual([0, full]);
   });
 
   test.each([0, -1, 1.5, NaN])('a capacity of %d is refused', (capacity) => {
@@ -214,7 +228,7 @@ class Model {
 
   accept(number: number, slot: number): void {
     this.live.set(number, slot);
-    if (!this.ring.includes(number)) this.ring.push(number);
+    this.ring.push(number);
     this.ring = this.ring.slice(-this.capacity);
   }
 
@@ -241,7 +255,6 @@ describe('the known task ids, whatever happens', () => {
       'adopt',
       'move',
       'reload',
-      'prefetch',
     ),
     number: fc.nat(60),
     value: fc.nat(255),
@@ -258,8 +271,10 @@ describe('the known task ids, whatever happens', () => {
           const entries = new Map<number, number>();
           for (const { act, number, value } of operations) {
             const live = model.live.has(number);
-            if (act === 'accept') {
-              entries.set(number, dedup.accept(...id(number), value));
+            if (act === 'accept' && model.known(number)) {
+              equal(dedup.admit(...id(number)), -1);
+            } else if (act === 'accept') {
+              entries.set(number, accept(dedup, id(number), value));
               model.accept(number, value);
             } else if (act === 'adopt') {
               entries.set(number, dedup.adopt(...id(number), value));
@@ -277,7 +292,7 @@ describe('the known task ids, whatever happens', () => {
               const ring = dedup.exportRing();
               dedup.importRing(ring);
               expect(dedup.exportRing()).toEqual(ring);
-            } else if (act === 'prefetch') dedup.prefetch(Uint32Array.from(id(number)));
+            }
             model.forgetOutcomes();
             for (let other = 0; other <= 60; other++) {
               const entry = dedup.find(...id(other));
@@ -308,7 +323,7 @@ describe('the known task ids, whatever happens', () => {
       }
     };
     for (let number = 0; number < 5000; number++) {
-      entries[number] = dedup.accept(...id(number), number);
+      entries[number] = accept(dedup, id(number), number);
       if (number % 3 !== 0) dedup.finish(entries[number]!, 1);
       if (number % 100 === 0) check(number + 1);
     }
