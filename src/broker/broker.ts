@@ -39,7 +39,8 @@ import type { Intake, TaskTraces } from './ingress/tracing.ts';
 import { GroupCommitWindow } from './owner/group-commit.ts';
 import { PoisonDetector } from './owner/poison-detector.ts';
 import { NamespaceScheduler } from './owner/namespace-scheduler.ts';
-import type { Retention, CompactionPolicy } from './owner/compactor.ts';
+import type { CompactionPolicy } from './owner/compactor.ts';
+import type { Retention } from './owner/retention.ts';
 import { MaintenanceScheduler } from './maintenance-scheduler.ts';
 
 const UPKEEP_MS = 1000;
@@ -72,6 +73,8 @@ export interface BrokerOptions {
   /** How long an aborted handler counts against a throttle at most, in milliseconds. Default: 10 s. */
   readonly abortGraceMs?: number;
   readonly retention: Retention;
+  /** How many slots of a shard one retention sweep scans. Default: 20,000. */
+  readonly slotsPerSweep?: number;
   readonly graceMs: number;
   /**
    * In a cluster: creates the links to other brokers, with listeners for this broker's roles as gateway and as owner.
@@ -233,6 +236,7 @@ export class Broker {
       ...parts,
       shards: this.shards,
       retention: options.retention,
+      slotsPerSweep: options.slotsPerSweep,
       thrift: options.thrift,
       everyMs: options.upkeepMs ?? UPKEEP_MS,
       turned: () => this.memory.look(),

@@ -4,8 +4,10 @@ import type { ByteWriter } from '../wire/codec/bytes.ts';
 import { FULL_SHARE } from './ingress/capacity.ts';
 import type { Owner } from './owner/owner.ts';
 import type { ShardManager } from './shard-manager.ts';
-import type { Retention, CompactionPolicy } from './owner/compactor.ts';
+import type { CompactionPolicy } from './owner/compactor.ts';
 import { Compactor } from './owner/compactor.ts';
+import type { Retention } from './owner/retention.ts';
+import { RetentionSweeper } from './owner/retention.ts';
 
 /** Options of {@link MaintenanceScheduler}. */
 export interface UpkeepsOptions {
@@ -13,6 +15,8 @@ export interface UpkeepsOptions {
   readonly clock: Clock;
   readonly shards: ShardManager;
   readonly retention: Retention;
+  /** Default: see {@link RetentionSweeper}. */
+  readonly slotsPerSweep?: number | undefined;
   readonly thrift: Partial<CompactionPolicy> | undefined;
   /** The maintenance interval of each shard, in milliseconds. */
   readonly everyMs: number;
@@ -26,7 +30,10 @@ export interface UpkeepsOptions {
  */
 export class MaintenanceScheduler {
   private readonly options: UpkeepsOptions;
-  private readonly upkeeps = new Map<Owner, Compactor>();
+  private readonly jobs = new Map<
+    Owner,
+    { readonly sweeper: RetentionSweeper; readonly compactor: Compactor }
+  >();
   private readonly buffers: ByteWriter[] = [];
   /** Shards whose deliveries have been blocked by a full log. */
   private readonly starving = new Set<number>();
@@ -40,13 +47,16 @@ export class MaintenanceScheduler {
 
   /** Starts maintaining a shard. */
   add(owner: Owner): void {
-    const { log, clock, retention, thrift } = this.options;
-    this.upkeeps.set(owner, new Compactor(owner, log, clock, retention, thrift, this.buffers));
+    const { log, clock, retention, slotsPerSweep, thrift } = this.options;
+    this.jobs.set(owner, {
+      sweeper: new RetentionSweeper(owner, clock, retention, slotsPerSweep),
+      compactor: new Compactor(owner, log, clock, thrift, this.buffers),
+    });
   }
 
   /** Stops maintaining a shard. */
   remove(owner: Owner): void {
-    this.upkeeps.delete(owner);
+    this.jobs.delete(owner);
   }
 
   start(): void {
@@ -56,7 +66,7 @@ export class MaintenanceScheduler {
       this.options.turned();
       this.watchRoom();
       const owner = shards.owner(this.turn);
-      if (owner) this.upkeeps.get(owner)?.run();
+      if (owner) this.maintain(owner);
       this.turn = (this.turn + 1) % shards.count;
       this.start();
     });
@@ -78,19 +88,27 @@ export class MaintenanceScheduler {
     const enough = limit * (1 - FULL_SHARE / 2);
     if (taken < enough || limit === Infinity) return false;
     let passing = 0;
-    for (const [owner, upkeep] of this.upkeeps) {
-      if (log.shared || owner.shard === shard) passing += upkeep.passing();
+    for (const [owner, { compactor }] of this.jobs) {
+      if (log.shared || owner.shard === shard) passing += compactor.passing();
     }
     if (taken - passing >= enough) return false;
     this.starving.add(shard);
     return true;
   }
 
+  private maintain(owner: Owner): void {
+    const jobs = this.jobs.get(owner);
+    if (!jobs) return;
+    jobs.sweeper.sweep();
+    owner.housekeep();
+    jobs.compactor.run();
+  }
+
   /** Compacts logs that are filling up at once, and resumes deliveries when there is room again. */
   private watchRoom(): void {
-    for (const [owner, upkeep] of this.upkeeps) {
+    for (const [owner, { compactor }] of this.jobs) {
       const { taken, limit } = this.options.log.fill(owner.shard);
-      if (taken > limit * (1 - FULL_SHARE)) upkeep.makeRoom();
+      if (taken > limit * (1 - FULL_SHARE)) compactor.makeRoom();
       if (!this.starving.has(owner.shard) || this.starved(owner.shard)) continue;
       this.starving.delete(owner.shard);
       owner.dispatcher.lookAtAll();

@@ -1,29 +1,14 @@
 import type { ShardState } from '../../core/shard/state.ts';
-import { Kind, NONE, State } from '../../core/shard/task-table.ts';
+import { NONE, State } from '../../core/shard/task-table.ts';
 import type { Extent, Log } from '../../log/log.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { OwnerRecordWriter } from '../../wire/records/owner-record.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { checkpointBytes as sizeOfCheckpoint, writeCheckpoint } from './checkpoint.ts';
-import { PendingTransition } from './uncommitted.ts';
 import type { Owner } from './owner.ts';
-
-/** How long unclaimed tasks, results and dead letters are kept, in milliseconds, and how many per mailbox. */
-export interface Retention {
-  readonly taskMs: number;
-  readonly resultMs: number;
-  readonly deadLetterMs: number;
-  readonly deadPerMailbox: number;
-  readonly resultsPerMailbox: number;
-}
-
-/** The settings that limit the number of entries in a mailbox. */
-type CountLimit = 'deadPerMailbox' | 'resultsPerMailbox';
 
 /** The thresholds at which checkpoints and copies are worth their cost, and the amount of work per step. */
 export interface CompactionPolicy {
-  /** Number of slots that one retention pass scans. The default takes less than a millisecond. */
-  readonly sweep: number;
   /**
    * A checkpoint is worth writing when the log has grown by this many bytes since the last one, and by
    * `checkpointShare` times the size of the checkpoint.
@@ -53,7 +38,6 @@ const ROUNDS = 4;
 const REST_SHARE = 4;
 
 const USUAL: CompactionPolicy = {
-  sweep: 20_000,
   checkpointBytes: 1024 * 1024,
   checkpointShare: 8,
   wasteBytes: 4 * 1024 * 1024,
@@ -72,10 +56,8 @@ export class Compactor {
   private readonly owner: Owner;
   private readonly log: Log;
   private readonly clock: Clock;
-  private readonly retention: Retention;
   private readonly thrift: CompactionPolicy;
   private readonly buffers: ByteWriter[];
-  private cursor = 0;
   private checkpointedAt = 0;
   /** The {@link period} of the last checkpoint. */
   private checkpointedIn: number | undefined;
@@ -92,37 +74,30 @@ export class Compactor {
 
   /**
    * @param buffers a pool of checkpoint buffers, initially empty and shared by all shards. A checkpoint takes a
-   * megabyte, and allocating that much would block the event loop for longer than writing it.
+   *   megabyte, and allocating that much would block the event loop for longer than writing it.
    */
   constructor(
     owner: Owner,
     log: Log,
     clock: Clock,
-    retention: Retention,
     thrift: Partial<CompactionPolicy> = {},
     buffers: ByteWriter[] = [],
   ) {
     this.owner = owner;
     this.log = log;
     this.clock = clock;
-    this.retention = retention;
     this.thrift = { ...USUAL, ...thrift };
     this.buffers = buffers;
   }
 
-  /** Does one turn. */
+  /** Takes a compaction step if the gain is worth it. Call periodically. */
   run(): void {
-    if (!this.owner.serving) return;
-    this.sweep();
-    this.owner.mover.reconsider();
-    this.owner.dispatcher.lookAtLanes();
-    this.owner.recorder.rest();
     this.compact(false);
   }
 
   /** Call while the log is filling up. Compacts at once, even if the gain is small. */
   makeRoom(): void {
-    if (this.owner.serving) this.compact(true);
+    this.compact(true);
   }
 
   /** Number of bytes that will leave the log without any task being delivered: results and garbage. */
@@ -154,63 +129,6 @@ export class Compactor {
     if (period === undefined || period !== this.checkpointedIn || this.copyUntil > 0) return false;
     const { taken, limit } = this.log.fill(owner.shard);
     return owner.appliedBytes - this.checkpointedAt < this.thrift.restBytes && taken < limit / REST_SHARE;
-  }
-
-  private sweep(): void {
-    const { state, decisions, endings } = this.owner;
-    const { tasks } = state;
-    const now = this.clock.now();
-    const end = Math.min(tasks.end, this.cursor + this.thrift.sweep);
-    const crowded = new Map<number, CountLimit>();
-    for (let slot = this.cursor; slot < end; slot++) {
-      if (tasks.state[slot] === State.free || decisions.decided[slot] !== PendingTransition.nothing) continue;
-      const mailbox = tasks.mailbox[slot]!;
-      if (tasks.state[slot] === State.dead) {
-        const [age, crowd] = state.isKept(slot)
-          ? (['resultMs', 'resultsPerMailbox'] as const)
-          : (['deadLetterMs', 'deadPerMailbox'] as const);
-        if (state.deaths.get(slot)!.at + this.retention[age] <= now) endings.discard(slot, age, now);
-        else if (state.mailboxes.queued[mailbox]! > this.retention[crowd]) crowded.set(mailbox, crowd);
-      } else if (tasks.state[slot] === State.queued) {
-        if (tasks.kind[slot] === Kind.result) {
-          const { resultMs, resultsPerMailbox } = this.retention;
-          if (tasks.accepted[slot]! + resultMs <= now) endings.discard(slot, 'resultMs', now);
-          else if (state.mailboxes.queued[mailbox]! > resultsPerMailbox)
-            crowded.set(mailbox, 'resultsPerMailbox');
-        } else if (tasks.kind[slot] === Kind.schedule) continue;
-        else if (Math.max(tasks.accepted[slot]!, tasks.notBefore[slot]!) + this.retention.taskMs <= now) {
-          endings.expire(slot, 'retention', 'nobody took it within its retention time', now);
-        }
-      }
-    }
-    this.cursor = end === tasks.end ? 0 : end;
-    if (crowded.size > 0) this.thin(crowded, now);
-  }
-
-  /** Deletes the oldest entries of each of these mailboxes, down to its limit. */
-  private thin(crowded: ReadonlyMap<number, CountLimit>, now: number): void {
-    const { state, decisions, endings } = this.owner;
-    const { tasks, deaths } = state;
-    const waiting = new Map<number, number[]>();
-    for (const slot of tasks.slots()) {
-      const mailbox = tasks.mailbox[slot]!;
-      if (
-        !crowded.has(mailbox) ||
-        tasks.state[slot] === State.leased ||
-        decisions.decided[slot] !== PendingTransition.nothing
-      )
-        continue;
-      const slots = waiting.get(mailbox);
-      if (slots) slots.push(slot);
-      else waiting.set(mailbox, [slot]);
-    }
-    const age = (slot: number): number => deaths.get(slot)?.at ?? 0;
-    for (const [mailbox, slots] of waiting) {
-      slots.sort((a, b) => age(a) - age(b) || tasks.order[a]! - tasks.order[b]!);
-      const setting = crowded.get(mailbox)!;
-      const excess = slots.length - this.retention[setting];
-      for (const slot of slots.slice(0, Math.max(0, excess))) endings.discard(slot, setting, now);
-    }
   }
 
   /**

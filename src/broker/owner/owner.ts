@@ -431,6 +431,13 @@ export class Owner implements StateListener {
 
   // Timers
 
+  /** Does the work that no event triggers. Call about once a second while serving. */
+  housekeep(): void {
+    this.mover.reconsider();
+    this.dispatcher.lookAtLanes();
+    this.recorder.rest();
+  }
+
   private ring(slots: Iterable<number>): void {
     if (this.phase !== 'serving') return;
     this.now = this.options.clock.now();

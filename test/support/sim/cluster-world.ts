@@ -352,8 +352,8 @@ export class ClusterWorld implements Surroundings {
         tickMs: plan.tickMs,
         tickDecisions: 4,
         upkeepMs: plan.upkeepMs,
+        slotsPerSweep: 50,
         thrift: {
-          sweep: 50,
           checkpointBytes: plan.checkpointBytes,
           checkpointShare: 0,
           wasteBytes: plan.wasteBytes,
@@ -905,6 +905,8 @@ export class ClusterWorld implements Surroundings {
       });
       node.broker.ingress.publish(writer.take(), ranges, {
         origin: '',
+        namespace: '',
+        guard: () => undefined,
         ticket,
         assigned: () => {},
         recipients: () => {},

@@ -222,6 +222,8 @@ export class ScheduleWorld implements Tap {
     });
     this.process.broker!.ingress.publish(bytes, ranges, {
       origin: '',
+      namespace: '',
+      guard: () => undefined,
       ticket,
       assigned() {},
       recipients() {},
@@ -274,7 +276,8 @@ export class ScheduleWorld implements Tap {
           balance: 'round-robin',
         },
         upkeepMs: 50,
-        thrift: { sweep: 50, checkpointBytes: 2048, checkpointShare: 0, wasteBytes: 1024, partBytes: 300 },
+        slotsPerSweep: 50,
+        thrift: { checkpointBytes: 2048, checkpointShare: 0, wasteBytes: 1024, partBytes: 300 },
       },
       session: settings.session,
       open: (_, done) => done(undefined, log),

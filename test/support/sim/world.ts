@@ -208,8 +208,8 @@ export class World implements Surroundings, Tap {
         tickMs: plan.tickMs,
         tickDecisions: 4,
         upkeepMs: plan.upkeepMs,
+        slotsPerSweep: 50,
         thrift: {
-          sweep: 50,
           checkpointBytes: plan.checkpointBytes,
           checkpointShare: 0,
           wasteBytes: plan.wasteBytes,
@@ -410,6 +410,8 @@ export class World implements Surroundings, Tap {
       );
       this.process!.broker!.ingress.publish(writer.take(), ranges, {
         origin: '',
+        namespace: '',
+        guard: () => undefined,
         ticket,
         assigned: () => {},
         recipients: () => {},

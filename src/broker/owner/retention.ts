@@ -1,0 +1,94 @@
+import { Kind, State } from '../../core/shard/task-table.ts';
+import type { Clock } from '../../std/clock.ts';
+import type { Owner } from './owner.ts';
+import { PendingTransition } from './uncommitted.ts';
+
+/** Scanning this many slots takes less than a millisecond. */
+const DEFAULT_SLOTS_PER_SWEEP = 20_000;
+
+/** How long unclaimed tasks, results and dead letters are kept, in milliseconds, and how many per mailbox. */
+export interface Retention {
+  readonly taskMs: number;
+  readonly resultMs: number;
+  readonly deadLetterMs: number;
+  readonly deadPerMailbox: number;
+  readonly resultsPerMailbox: number;
+}
+
+/** The settings that limit the number of entries in a mailbox. */
+type CountLimit = 'deadPerMailbox' | 'resultsPerMailbox';
+
+/** Enforces {@link Retention} in a shard: dead-letters old tasks, and deletes old or surplus results and dead letters. */
+export class RetentionSweeper {
+  private readonly owner: Owner;
+  private readonly clock: Clock;
+  private readonly retention: Retention;
+  private readonly slotsPerSweep: number;
+  private cursor = 0;
+
+  constructor(owner: Owner, clock: Clock, retention: Retention, slotsPerSweep = DEFAULT_SLOTS_PER_SWEEP) {
+    this.owner = owner;
+    this.clock = clock;
+    this.retention = retention;
+    this.slotsPerSweep = slotsPerSweep;
+  }
+
+  /** Scans the next slots of the task table. Call periodically while the owner serves. */
+  sweep(): void {
+    const { state, decisions } = this.owner;
+    const { tasks } = state;
+    const now = this.clock.now();
+    const end = Math.min(tasks.end, this.cursor + this.slotsPerSweep);
+    const overLimit = new Map<number, CountLimit>();
+    for (let slot = this.cursor; slot < end; slot++) {
+      if (tasks.state[slot] === State.free || tasks.state[slot] === State.leased) continue;
+      if (decisions.decided[slot] !== PendingTransition.nothing) continue;
+      const limit = this.expire(slot, now);
+      const mailbox = tasks.mailbox[slot]!;
+      if (limit && state.mailboxes.queued[mailbox]! > this.retention[limit]) overLimit.set(mailbox, limit);
+    }
+    this.cursor = end === tasks.end ? 0 : end;
+    if (overLimit.size > 0) this.trim(overLimit, now);
+  }
+
+  /** Expires the entry if it is too old. Otherwise returns the count limit that applies to it, if any. */
+  private expire(slot: number, now: number): CountLimit | undefined {
+    const { state, endings } = this.owner;
+    const { tasks } = state;
+    const isResult = tasks.kind[slot] === Kind.result;
+    const isDead = tasks.state[slot] === State.dead;
+    if (isResult || isDead) {
+      const since = isDead ? state.deaths.get(slot)!.at : tasks.accepted[slot]!;
+      const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
+      if (since + this.retention[maxAge] > now) return isResult ? 'resultsPerMailbox' : 'deadPerMailbox';
+      endings.discard(slot, maxAge, now);
+    } else if (tasks.kind[slot] !== Kind.schedule) {
+      const since = Math.max(tasks.accepted[slot]!, tasks.notBefore[slot]!);
+      if (since + this.retention.taskMs <= now)
+        endings.expire(slot, 'retention', 'nobody took it within its retention time', now);
+    }
+    return undefined;
+  }
+
+  /** Deletes the oldest entries of each of these mailboxes, down to its limit. */
+  private trim(overLimit: ReadonlyMap<number, CountLimit>, now: number): void {
+    const { state, decisions, endings } = this.owner;
+    const { tasks, deaths } = state;
+    const byMailbox = new Map<number, number[]>();
+    for (const slot of tasks.slots()) {
+      const mailbox = tasks.mailbox[slot]!;
+      if (!overLimit.has(mailbox) || tasks.state[slot] === State.leased) continue;
+      if (decisions.decided[slot] !== PendingTransition.nothing) continue;
+      const slots = byMailbox.get(mailbox);
+      if (slots) slots.push(slot);
+      else byMailbox.set(mailbox, [slot]);
+    }
+    const endedAt = (slot: number): number => deaths.get(slot)?.at ?? 0;
+    for (const [mailbox, slots] of byMailbox) {
+      slots.sort((a, b) => endedAt(a) - endedAt(b) || tasks.order[a]! - tasks.order[b]!);
+      const limit = overLimit.get(mailbox)!;
+      const excess = slots.length - this.retention[limit];
+      for (const slot of slots.slice(0, Math.max(0, excess))) endings.discard(slot, limit, now);
+    }
+  }
+}

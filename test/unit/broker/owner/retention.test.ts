@@ -1,0 +1,101 @@
+import { describe, expect, test } from '@jest/globals';
+import { census } from '../../../../src/api/admin/mailbox-totals.ts';
+import { State } from '../../../../src/core/shard/task-table.ts';
+import { DAY, EAGER, MaintenanceFixture, NEVER, RETENTION } from '../../../support/maintenance-fixture.ts';
+
+describe('what nobody asks for', () => {
+  test('is kept for its time: a task, then its dead letter', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.publish({ id: 'a' });
+    shard.clock.advance(RETENTION.taskMs - 200);
+    shard.turns();
+    expect(shard.orders('planner')).toHaveLength(1);
+    shard.turns(2);
+    const slot = shard.tasks.get('a')!;
+    expect([shard.orders('planner'), shard.owner.state.tasks.state[slot]]).toEqual([[], State.dead]);
+    expect(shard.owner.state.deaths.get(slot)?.reason).toBe('retention');
+    shard.clock.advance(RETENTION.deadLetterMs);
+    shard.turns();
+    expect(shard.tasks.size).toBe(0);
+    expect(shard.discarded).toEqual({ 'retention.deadLetterMs': 1 });
+  });
+
+  test('is kept for its time: a result', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.result('reply:asker');
+    shard.clock.advance(RETENTION.resultMs - 200);
+    shard.turns();
+    expect(shard.orders('reply:asker')).toHaveLength(1);
+    shard.turns(2);
+    expect(shard.orders('reply:asker')).toEqual([]);
+    expect(shard.discarded).toEqual({ 'retention.resultMs': 1 });
+  });
+
+  test('is kept for its time: the result of a task that asked for that, whose id stays used', async () => {
+    const shard = new MaintenanceFixture(EAGER);
+    const kept = (): number => shard.orders('dead:reply:planner').length;
+    shard.publish({ id: 'a', requester: 'asker', keepResult: true });
+    shard.cancel('a');
+    for (const done of shard.forwarding) done();
+    // Whoever waits for room in the log must not wait for this to go, and nobody needs to look at it.
+    expect(shard.owner.state.resultBytes).toBe(0);
+    expect(await census([shard.owner], { now: () => shard.clock.now(), soon: queueMicrotask })).toMatchObject(
+      {
+        queued: 0,
+        deadLetters: 0,
+        unserved: 0,
+      },
+    );
+    shard.turns(10);
+    shard.restart();
+    shard.clock.advance(RETENTION.resultMs - 15_000);
+    shard.turns();
+    expect(kept()).toBe(1);
+    shard.clock.advance(15_000);
+    shard.turns();
+    expect([kept(), shard.owner.state.resultBytes]).toEqual([0, 0]);
+    expect(shard.discarded).toEqual({ 'retention.resultMs': 1 });
+    shard.publish({ id: 'a' });
+    expect(shard.tasks.size).toBe(0);
+  });
+
+  test('is kept for its time from when it may be delivered: it was delayed, or is a dead letter that is tried again', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    const notBeforeMs = shard.clock.now() + 2 * RETENTION.taskMs;
+    shard.publish({ id: 'delayed', notBeforeMs }, { id: 'died' });
+    shard.clock.advance(RETENTION.taskMs);
+    shard.turns();
+    expect(shard.orders('dead:planner')).toHaveLength(1);
+    shard.clock.advance(RETENTION.taskMs);
+    shard.owner.endings.redrive(shard.tasks.get('died')!);
+    shard.clock.advance(RETENTION.taskMs - DAY);
+    shard.turns();
+    expect(shard.orders('planner')).toHaveLength(2);
+    shard.clock.advance(DAY);
+    shard.turns();
+    expect(shard.orders('dead:planner')).toHaveLength(2);
+  });
+
+  test('makes room for the latest results of its mailbox, and of no other', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    // Slots that are used again do not say which is older.
+    for (const mailbox of ['reply:asker', 'reply:other', 'reply:asker']) shard.result(mailbox);
+    shard.owner.endings.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
+    shard.clock.advance(100);
+    for (let number = 0; number < 3; number++) shard.result('reply:asker');
+    const before = shard.orders('reply:asker');
+    shard.turns(5);
+    expect(shard.orders('reply:asker')).toEqual(before.slice(-2));
+    expect(shard.orders('reply:other')).toHaveLength(1);
+    expect(shard.discarded).toEqual({ 'retention.resultsPerMailbox': before.length - 2 });
+  });
+
+  test('makes room for the latest dead letters of its mailbox, by the time of their deaths', () => {
+    const shard = new MaintenanceFixture(NEVER);
+    shard.publish({ id: 'a' }, { id: 'b' }, { id: 'c' }, { id: 'd' });
+    for (const id of ['d', 'b', 'a', 'c']) shard.kill(id);
+    shard.turns(5);
+    expect([...shard.tasks.keys()]).toEqual(['a', 'c']);
+    expect(shard.discarded).toEqual({ 'retention.deadPerMailbox': 2 });
+  });
+});
