@@ -31,7 +31,7 @@ describe.each([
   beforeAll(() => write('localhost:50051'));
   afterAll(() => rmSync(folder, { recursive: true }));
 
-  test('is well typed', async () => {
+  test('the program passes the type check', async () => {
     const compilerOptions = {
       typeRoots: [join(ROOT, 'node_modules/@types')],
       rewriteRelativeImportExtensions: false,
@@ -43,7 +43,7 @@ describe.each([
     expect(stdout).toBe('');
   });
 
-  test('says what the page says', async () => {
+  test('the program prints the documented output', async () => {
     const broker = await start();
     write(`localhost:${broker.embedded.grpcPort}`);
     const { stdout } = await run(process.execPath, [file]);
@@ -55,7 +55,7 @@ describe.each([
     return [...text.matchAll(fenced)].map(([, block = '']) => block);
   }
 
-  /** The package is this folder, and the broker is somewhere else. */
+  /** Writes the program with this checkout as its package and `address` as its broker. */
   function write(address: string): void {
     const client = join(ROOT, 'src/client/index.ts');
     const code = program(blocks('ts')).replaceAll('agenthub/client', client);

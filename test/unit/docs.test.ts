@@ -4,7 +4,7 @@ import { describe, expect, test } from '@jest/globals';
 import { configKeys } from '../../src/config/keys.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
-/** Pages that programs write; their links count, their words are checked where they are made. */
+/** Generated pages. Only their links are checked here. */
 const WRITTEN = new Set(['docs/brokercluster.md', 'docs/cli.md', 'docs/configuration.md', 'docs/metrics.md']);
 
 const pages = globSync(['*.md', 'docs/**/*.md', 'src/README.md'], { cwd: ROOT }).map((path) => ({
@@ -13,8 +13,8 @@ const pages = globSync(['*.md', 'docs/**/*.md', 'src/README.md'], { cwd: ROOT })
 }));
 const handwritten = pages.filter(({ path }) => !WRITTEN.has(path) && !path.startsWith('docs/benchmarks/'));
 
-describe('the documents', () => {
-  test('link to what is there', () => {
+describe('the documentation', () => {
+  test('every link has a target', () => {
     const broken = pages.flatMap(({ path, text }) =>
       linksOf(text)
         .filter((link) => !leadsSomewhere(path, link))
@@ -23,7 +23,7 @@ describe('the documents', () => {
     expect(broken).toEqual([]);
   });
 
-  test('are all found from the README', () => {
+  test('every page is reachable from the README', () => {
     const found = new Set(['README.md']);
     for (const path of found) {
       for (const link of linksOf(read(path))) {
@@ -37,12 +37,12 @@ describe('the documents', () => {
     expect(lost).toEqual([]);
   });
 
-  test('name targets that make knows', () => {
+  test('every documented make target exists', () => {
     const targets = new Set(read('Makefile').match(/^[a-z][a-z0-9-]*(?=:)/gm));
     expect(unknown(/\bmake ([a-z][a-z0-9-]*)/g, (target) => targets.has(target))).toEqual([]);
   });
 
-  test('name commands that the command line knows', () => {
+  test('every documented command exists', () => {
     const commands = (read('docs/cli.md').match(/^## agenthub .+$/gm) ?? []).map((line) =>
       line.split(' ').slice(2),
     );
@@ -54,33 +54,33 @@ describe('the documents', () => {
     expect(unknown(/(?<![\w/])agenthub ([a-z]+)(?: ([a-z]+)\b)?/g, knows)).toEqual([]);
   });
 
-  test('name keys that can be configured', () => {
+  test('every documented configuration key exists', () => {
     const keys = new Set(configKeys().map(({ key }) => key));
     const sections = new Set([...keys].map((key) => key.split('.')[0]));
-    // What `helm --set` names is the chart's.
+    // Names after `helm --set` are chart values.
     const named = /(?<![\w./-]|--set )([a-z]+)\.([a-z]\w*)(?![\w./-])/g;
     expect(unknown(named, (section, key) => !sections.has(section) || keys.has(`${section}.${key}`))).toEqual(
       [],
     );
   });
 
-  test('name metrics that are measured', () => {
+  test('every documented metric exists', () => {
     const metrics = new Set(read('docs/metrics.md').match(/\b(agenthub|process|nodejs)_\w+/g));
     const named = /\b((?:agenthub|process|nodejs)_\w+)/g;
     expect(unknown(named, (metric) => metrics.has(metric))).toEqual([]);
   });
 
-  test('quote the comparison as it was measured last', () => {
+  test('the figures in the README match the published comparison', () => {
     const measured = tableBelow('docs/benchmarks/compare.md', '## One disk');
-    const quoted = tableBelow('README.md', '## How fast it is');
+    const quoted = tableBelow('README.md', '## Performance');
     expect(quoted.size).toBeGreaterThan(1);
     for (const [name, figures] of quoted)
       expect([name, measured.get(name)]).toEqual([name, expect.arrayContaining(figures)]);
   });
 
-  test('have nobody watch a metric that no dashboard shows', () => {
+  test('every metric recommended for monitoring is on a dashboard', () => {
     const dashboards = globSync('charts/agenthub/dashboards/*.json', { cwd: ROOT }).map(read).join();
-    const [, watched = ''] = read('docs/operations.md').split('## What to watch');
+    const [, watched = ''] = read('docs/operations.md').split('## Monitoring');
     const metrics = watched.split('\n## ')[0]!.match(/agenthub_\w+/g)!;
     expect(metrics.filter((metric) => !dashboards.includes(metric))).toEqual([]);
   });
@@ -90,7 +90,7 @@ function read(path: string): string {
   return readFileSync(join(ROOT, path), 'utf8');
 }
 
-/** The cells of the first table below a heading, by the name that their row begins with. */
+/** The cells of the first table below a heading, keyed by the first cell of each row. */
 function tableBelow(path: string, heading: string): Map<string, string[]> {
   const [, table = ''] =
     /\n\|.*\n\| -.*\n((?:\|.*\n)+)/.exec(read(path).split(`\n${heading}\n`)[1] ?? '') ?? [];
@@ -125,7 +125,7 @@ function leadsSomewhere(path: string, link: string): boolean {
   return anchor === undefined || anchorsOf(read(target)).has(anchor);
 }
 
-/** As GitHub makes them of headings. */
+/** The anchors that GitHub generates for the headings. */
 function anchorsOf(text: string): Set<string> {
   const headings = [...text.replace(/^```[\s\S]*?^```/gm, '').matchAll(/^#+ (.+)$/gm)];
   return new Set(
@@ -138,7 +138,7 @@ function anchorsOf(text: string): Set<string> {
   );
 }
 
-/** What the code in handwritten pages names by `pattern`, and `knows` does not know. */
+/** The matches of `pattern` in the code of handwritten pages for which `exists` returns false. */
 function unknown(pattern: RegExp, knows: (...names: [string, string | undefined]) => boolean): string[] {
   return handwritten.flatMap(({ path, text }) =>
     codeOf(text).flatMap((code) =>
@@ -149,7 +149,7 @@ function unknown(pattern: RegExp, knows: (...names: [string, string | undefined]
   );
 }
 
-/** Code spans, and the lines of code blocks that are neither programs nor pictures. */
+/** Code spans, and the lines of shell and INI blocks. */
 function codeOf(text: string): string[] {
   const blocks = [...text.matchAll(/^```(?:sh|ini)\n([\s\S]*?)^```/gm)].flatMap(([, code = '']) =>
     code.split('\n'),
