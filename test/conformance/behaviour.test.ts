@@ -6,7 +6,7 @@ import { NatsServer } from '../support/nats-server.ts';
 import type { Deployment } from './behaviour.ts';
 import { describeBehaviour, SETTINGS } from './behaviour.ts';
 
-/** Makes names with numbers, leaving out those that `takes` refuses. */
+/** Generates numbered names, skipping those that `accepts` rejects. */
 function naming(takes: (name: string) => boolean): Deployment['name'] {
   let count = 0;
   return (what) => {

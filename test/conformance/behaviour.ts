@@ -36,7 +36,7 @@ export interface Deployment {
   readonly near: TestBroker;
   /** The broker that workers connect to. */
   readonly far: TestBroker;
-  /** A new agent name. If there is a third broker, its mailbox is served by that one, not by the two above. */
+  /** A new agent name. If there is a third broker, that broker owns its mailbox. */
   name(what: string): string;
   remove(): Promise<void>;
 }
@@ -49,7 +49,7 @@ export const SETTINGS: Settings = {
   limits: { mailboxDepth: 1000, taskBytes: '64KiB' },
 };
 
-/** Tests what agents are promised, whatever the deployment consists of. */
+/** Tests the guarantees that clients get from every kind of deployment. */
 export function describeBehaviour(what: string, deploy: () => Promise<Deployment>): void {
   describe(what, () => {
     let deployed: Deployment | undefined;
@@ -66,7 +66,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       for (const agent of agents) agent.send({ goodbye: true });
       await Promise.all(agents.splice(0).map(({ status }) => status));
       await Promise.all(closing.splice(0).map((close) => close()));
-      // Whoever is still attached would get the broadcasts of the next test.
+      // Agents that are still attached would receive the broadcasts of the next test.
       await until(() => d().brokers.every(({ broker }) => broker.sessions.size === 0));
     });
 
@@ -105,8 +105,8 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
     const becomes = (mailbox: string, taskId: string, state: TaskState): Promise<void> =>
       until(async () => (await stateOf(mailbox, taskId)) === state);
 
-    describe('asking and working', () => {
-      test('a request finds its worker, hears how far it is, and gets the answer', async () => {
+    describe('delivery', () => {
+      test('a request reaches its worker, and the requester receives progress and the result', async () => {
         const [name, self] = [d().name('greeter'), d().name('planner')];
         const heard = Promise.withResolvers<void>();
         await (
@@ -140,7 +140,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(progress).toEqual([[50, 'thinking']]);
       });
 
-      test('many agents share a connection, and each gets its own', async () => {
+      test('agents that share a connection each receive only their own tasks', async () => {
         const [one, other] = [await worker(), await asker()];
         const names = Array.from({ length: 40 }, (_, index) => `many-${index}`);
         await Promise.all(names.map((name) => one.work(name, (task) => `${name} did ${task.text()}`)));
@@ -148,7 +148,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(results.map((result) => result.text())).toEqual(names.map((name) => `${name} did ${name}`));
       });
 
-      test('workers compete wherever they are, within their concurrency, and none is done twice', async () => {
+      test('workers at any broker compete for tasks within their concurrency, and no task runs twice', async () => {
         const capability = d().name('job');
         const seen: string[] = [];
         let most = 0;
@@ -171,7 +171,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(most).toBeLessThanOrEqual(4);
       });
 
-      test('listeners get copies of what the worker does', async () => {
+      test('a listener receives copies of the tasks that a worker receives', async () => {
         const name = d().name('heard');
         const copies: string[] = [];
         await (await asker()).listen(name, (task) => copies.push(task.text()));
@@ -183,7 +183,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(copies.sort()).toEqual(['a', 'b']);
       });
 
-      test('comes in the order in which it was accepted, and is gone when it is settled', async () => {
+      test('tasks are delivered in order of acceptance, and removed when they are settled', async () => {
         const to = d().name('sink');
         const hub = await asker();
         const ids = Array.from({ length: 1000 }, (_, index) => `t${index}`);
@@ -198,7 +198,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(tasks).toEqual([]);
       });
 
-      test('by priority, and unspecified is medium', async () => {
+      test('tasks are delivered by priority, and an unspecified priority is medium', async () => {
         const to = d().name('ranked');
         const { LOW, UNSPECIFIED, MEDIUM, HIGH, CRITICAL, URGENT } = Priority;
         const levels = [LOW, UNSPECIFIED, MEDIUM, HIGH, CRITICAL, URGENT];
@@ -209,7 +209,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await (await attached(d().far, to)).ids(6)).toEqual(['p5', 'p4', 'p3', 'p0', 'p2', 'p1']);
       });
 
-      test('is shared by the workers of a capability, and stays within their windows', async () => {
+      test('the workers of a capability share its tasks, each within its window', async () => {
         const to = `type:${d().name('ocr')}`;
         const [one, two] = [await attached(d().near, to, 3), await attached(d().far, to, 5)];
         await one.publish(Array.from({ length: 20 }, (_, index) => ({ id: `t${index}`, to })));
@@ -223,7 +223,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await one.deliveries.take(12)).toHaveLength(12);
       });
 
-      test('of types that a worker does not take waits for one that does', async () => {
+      test('a task whose type a worker filters out waits for a worker that accepts it', async () => {
         const to = d().name('studio');
         const painter = await agentAt(d().far);
         await painter.attach(1, to, { types: ['paint'] });
@@ -237,7 +237,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await singer.ids(1)).toEqual(['song']);
       });
 
-      test('can be completed once', async () => {
+      test('a task can be settled only once', async () => {
         const to = d().name('once');
         const agent = await attached(d().far, to);
         await agent.publish([{ id: 'a', to }]);
@@ -251,7 +251,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await agent.ids(1)).toEqual(['mark']);
       });
 
-      test('handed back comes again, and that is no attempt', async () => {
+      test('a released task is redelivered without using an attempt', async () => {
         const to = d().name('modest');
         const agent = await attached(d().far, to, 1);
         await agent.publish(['a', 'b', 'c'].map((id) => ({ id, to })));
@@ -266,7 +266,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         }
       });
 
-      test('longer than its time is given anew, unless it is extended', async () => {
+      test('a task that exceeds its time limit is redelivered, unless the limit was extended', async () => {
         const to = d().name('timed');
         const agent = await attached(d().far, to);
         await agent.publish([
@@ -287,7 +287,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
     });
 
     describe('results', () => {
-      test('go to the replica of the agent that asked', async () => {
+      test('a result goes to the session that published the task', async () => {
         const [to, requester] = [d().name('worker'), d().name('planner')];
         const one = await attached(d().near, `reply:${requester}`);
         const two = await attached(d().far, `reply:${requester}`);
@@ -302,7 +302,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(second.every((id) => id.startsWith('two-'))).toBe(true);
       });
 
-      test('go to another replica when the one that asked is gone', async () => {
+      test('a result goes to another session of the requester if the publishing session has ended', async () => {
         const [to, requester] = [d().name('worker'), d().name('planner')];
         const gone = await agentAt(d().near);
         await gone.attach(1, `reply:${requester}`);
@@ -326,7 +326,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect((await other.settled()).refused).toEqual([]);
       });
 
-      test('wait for a requester that was away, and are given once', async () => {
+      test('results wait for a disconnected requester, and are removed once received', async () => {
         const [to, self] = [d().name('clerk'), d().name('planner')];
         const before = await asker(self);
         await before.publish({ to, id: 'a' });
@@ -348,7 +348,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         });
       });
 
-      test('of a publish without a session go to any replica, also one that comes later', async () => {
+      test('the result of a unary publish goes to a session of the requester that attaches later', async () => {
         const [to, requester] = [d().name('worker'), d().name('planner')];
         await d().near.call(Broker.method.publish, { tasks: [{ id: 'a', to, requester }] });
         const doer = await attached(d().far, to);
@@ -358,7 +358,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect((await planner.delivery()).result?.taskId).toBe('a');
       });
 
-      test('follow progress, which goes to the session that asked, and shows on the task', async () => {
+      test('progress goes to the publishing session, and appears in GetTask', async () => {
         const [to, requester] = [d().name('worker'), d().name('planner')];
         const one = await attached(d().near, `reply:${requester}`);
         const doer = await attached(d().far, to);
@@ -378,8 +378,8 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       });
     });
 
-    describe('a kept result', () => {
-      test('is given to all who ask with the same id, and nobody works for it again', async () => {
+    describe('kept results', () => {
+      test('every request with the same id gets the kept result, and the task runs only once', async () => {
         const [to, self] = [d().name('writer'), d().name('planner')];
         let written = 0;
         await (await worker()).work(to, () => ({ text: ++written }));
@@ -396,7 +396,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(info).toMatchObject({ state: 'succeeded', mailbox: to, requester: self, result: first });
       });
 
-      test('needs not wait for the end of the program that asked first', async () => {
+      test('a kept result is available while the first requesting session is still open', async () => {
         const [to, requester] = [d().name('writer'), d().name('planner')];
         const silent = await attached(d().near, `reply:${requester}`);
         await silent.publish([{ id: 'a', to, requester, keepResult: true }]);
@@ -404,13 +404,13 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const { lease } = await doer.delivery();
         const asked = (await asker(requester)).request({ id: 'a', to, keepResult: true });
         doer.complete(lease, { payload: Buffer.from('4'), headers: { cost: '1' } });
-        // It never says that it has its result, so nobody else is given that one.
+        // This session never settles the result, so that delivery is not passed to another session.
         expect((await silent.delivery()).result?.taskId).toBe('a');
         expect(await asked).toMatchObject({ executor: to, attempts: 1, headers: { cost: '1' } });
         expect((await asked).text()).toBe('4');
       });
 
-      test('is worked for though who asked gives up waiting, and is there when they ask again', async () => {
+      test('a task with a kept result continues after its request times out or is aborted', async () => {
         const to = d().name('writer');
         const { promise, resolve } = Promise.withResolvers<string>();
         await (await worker()).work(to, () => promise);
@@ -426,7 +426,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect((await hub.request(task)).text()).toBe('a text');
       });
 
-      test('can be listed and purged, and its id stays used', async () => {
+      test('kept results can be listed and purged, and their ids stay in use', async () => {
         const [to, self] = [d().name('writer'), d().name('planner')];
         await (await worker()).work(to, () => 'a text');
         const hub = await asker(self);
@@ -446,7 +446,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(info).toMatchObject({ state: 'succeeded', result: undefined });
       });
 
-      test('of a task that was given up says so again, until the task is replayed', async () => {
+      test('repeated requests for a dead-lettered task get its failure until it is replayed', async () => {
         const to = d().name('writer');
         const hub = await asker();
         let failing = true;
@@ -465,7 +465,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect((await hub.request(task)).text()).toBe('a text');
       });
 
-      test('of a task that was cancelled says so again', async () => {
+      test('repeated requests for a cancelled task get its cancellation', async () => {
         const to = d().name('writer');
         const hub = await asker();
         const task = { id: 'a', to, keepResult: true };
@@ -481,7 +481,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
     });
 
     describe('duplicate checks', () => {
-      test('an ack tells new tasks from duplicates, for the tasks that were checked', async () => {
+      test('an ack distinguishes new tasks from duplicates, for the tasks that were checked', async () => {
         const to = d().name('indexer');
         const publisher = await agentAt(d().near);
         await publisher.publish([
@@ -526,7 +526,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       expect(await stateOf(to, 'second')).toBe(TaskState.RUNNING);
     });
 
-    describe('what fails', () => {
+    describe('failures', () => {
       test('a dead letter has the executor and the stack, and the result has no stack', async () => {
         const [to, requester] = [d().name('clerk'), d().name('planner')];
         const planner = await attached(d().near, `reply:${requester}`);
@@ -549,7 +549,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await taskOf(to, 'a')).toMatchObject({ executor: to, deadStack: '' });
       });
 
-      test('for good says why, is a dead letter, and can be replayed', async () => {
+      test('a permanent failure reports its error, and creates a dead letter that can be replayed', async () => {
         const to = d().name('clerk');
         const hub = await asker();
         let failing = true;
@@ -579,7 +579,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await work.close();
       });
 
-      test('is tried again until its attempts are used up', async () => {
+      test('a retryable failure is retried until the attempts are exhausted', async () => {
         const [to, requester] = [d().name('clerk'), d().name('planner')];
         const planner = await attached(d().near, `reply:${requester}`);
         const doer = await attached(d().far, to);
@@ -597,7 +597,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await taskOf(to, 'a')).toMatchObject({ state: TaskState.DEAD, deadReason: 'attempts' });
       });
 
-      test('waits for as long as its worker or the task says', async () => {
+      test('a retry is delayed by the back-off that the worker or the task specifies', async () => {
         const to = d().name('patient');
         const agent = await attached(d().far, to);
         await agent.publish([
@@ -618,7 +618,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         }
       });
 
-      test('because its worker says goodbye goes to others, and that is no attempt', async () => {
+      test('the tasks of a worker that sends goodbye are redelivered without using an attempt', async () => {
         const to = d().name('left');
         const leaving = await agentAt(d().near);
         await leaving.attach(1, to);
@@ -633,7 +633,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
     });
 
     describe('publishing', () => {
-      test('the same id to the same mailbox again has no effect, while it lives and after', async () => {
+      test('republishing an id to the same mailbox has no effect, before and after the task finishes', async () => {
         const [to, other] = [d().name('worker'), d().name('other')];
         const [here, there] = [await agentAt(d().near), await attached(d().far, to)];
         expect((await here.publish(['a', 'a'].map((id) => ({ id, to })))).refused).toEqual([]);
@@ -653,7 +653,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         );
       });
 
-      test('without an id the broker makes one and tells it', async () => {
+      test('the broker generates and returns an id for a task without one', async () => {
         const to = d().name('worker');
         const agent = await attached(d().far, to);
         const { assigned } = await agent.publish([{ to }, { id: 'mine', to }, { to }]);
@@ -661,7 +661,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await agent.ids(3)).toEqual([assigned[0]!.id, 'mine', assigned[1]!.id]);
       });
 
-      test('a task that repeats does it again and again, one run at a time, until it is cancelled', async () => {
+      test('a schedule creates one run at a time until it is cancelled', async () => {
         const [to, self] = [d().name('clock'), d().name('planner')];
         const hub = await asker(self);
         const task = { id: 'tick', to, payload: 'tock', repeat: { cron: '* * * * * *' } };
@@ -695,12 +695,12 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const runs = results.map((id) => Date.parse(id.replace('tick@', '')));
         expect(runs).toEqual([...new Set(runs)].sort((a, b) => a - b));
         expect(seen.slice(0, 4)).toEqual(results.map((id) => `${id} tock`));
-        // It was still running then.
+        // The occurrence during the slow second run was skipped.
         expect(runs[2]! - runs[1]!).toBeGreaterThanOrEqual(2000);
         await until(
           async () => (await d().near.call(Broker.method.listTasks, { mailbox: to })).tasks.length === 0,
         );
-        // Its id is free, so that it can begin again at other times.
+        // The id of a cancelled schedule can be reused for another schedule.
         await hub.publish({ ...task, repeat: { cron: '0 7 * * *', timeZone: 'Asia/Tokyo' } });
         await until(
           async () => (await taskOf(to, 'tick').catch(() => undefined))?.repeat?.cron === '0 7 * * *',
@@ -709,7 +709,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(new Date(Number(again!.notBeforeMs)).toISOString()).toMatch(/T22:00:00.000Z$/);
       });
 
-      test('later: the task is not delivered before its time', async () => {
+      test('a delayed task is not delivered before its time', async () => {
         const to = d().name('later');
         const agent = await attached(d().far, to);
         const notBefore = Math.ceil(systemClock.now()) + 300;
@@ -721,19 +721,22 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       test.each([
         ['a deadline', () => ({ deadlineMs: BigInt(Date.now() + 100) })],
         ['a time to live', () => ({ ttlMs: 100n })],
-      ])('with %s: after it the task is a dead letter, and its requester knows', async (_what, times) => {
-        const [to, requester] = [d().name('late'), d().name('planner')];
-        const planner = await attached(d().near, `reply:${requester}`);
-        await planner.publish([{ id: 'a', to, requester, ...times() }]);
-        expect((await planner.delivery()).result).toMatchObject({
-          taskId: 'a',
-          outcome: Outcome.EXPIRED,
-          attempts: 0,
-        });
-        expect(await taskOf(to, 'a')).toMatchObject({ state: TaskState.DEAD, deadReason: 'deadline' });
-      });
+      ])(
+        'a task with %s is dead-lettered when it expires, and its requester is notified',
+        async (_what, times) => {
+          const [to, requester] = [d().name('late'), d().name('planner')];
+          const planner = await attached(d().near, `reply:${requester}`);
+          await planner.publish([{ id: 'a', to, requester, ...times() }]);
+          expect((await planner.delivery()).result).toMatchObject({
+            taskId: 'a',
+            outcome: Outcome.EXPIRED,
+            attempts: 0,
+          });
+          expect(await taskOf(to, 'a')).toMatchObject({ state: TaskState.DEAD, deadReason: 'deadline' });
+        },
+      );
 
-      test('to all: every attached agent gets a copy, and the publisher is told how many', async () => {
+      test('a broadcast gives every attached agent a copy, and the ack reports how many', async () => {
         const agent = await agentAt(d().far);
         const publisher = await agentAt(d().near);
         let sent = 0;
@@ -746,7 +749,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         // They get a copy of every broadcast that follows.
         for (const [index, name] of names.entries()) await agent.attach(index + 1, name, { window: 5000 });
         await agent.attach(99, 'type:other');
-        // Brokers tell each other only now and then which agents are attached.
+        // Brokers exchange their counts of attached agents only periodically.
         await until(async () => (await count()) === 7);
         const copies = new Set<number>();
         while (copies.size < 7) {
@@ -759,7 +762,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect([...copies].sort()).toEqual([1, 2, 3, 4, 5, 6, 7]);
       });
 
-      test('names the mailbox that is full, and takes tasks again when there is room', async () => {
+      test('a full mailbox refuses tasks with the name of the limit, and accepts them again when it has room', async () => {
         const [to, other] = [d().name('small'), d().name('large')];
         const agent = await agentAt(d().near);
         await agent.publish(Array.from({ length: 1000 }, () => ({ to })));
@@ -773,7 +776,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         await work.close();
       });
 
-      test('refuses what is too large, and a durability that there is not', async () => {
+      test('an oversized task and an unavailable durability level are refused', async () => {
         const to = d().name('any');
         const hub = await asker();
         await expect(hub.publish({ to, payload: new Uint8Array(70_000) })).rejects.toMatchObject({
@@ -789,8 +792,8 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       });
     });
 
-    describe('looking and cancelling', () => {
-      test('a task is seen in each of its states, and cancelled in those that are not its end', async () => {
+    describe('inspection and cancellation', () => {
+      test('GetTask reports each state of a task, and only unfinished tasks can be cancelled', async () => {
         const [to, requester] = [d().name('worker'), d().name('planner')];
         const planner = await attached(d().near, `reply:${requester}`);
         const doer = await attached(d().far, to, 2);
@@ -823,7 +826,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await stateOf(to, 'done')).toBe(TaskState.SUCCEEDED);
       });
 
-      test('a cancellation reaches the handler; an aborted request takes its task along', async () => {
+      test('a cancellation aborts the handler, and aborting a request cancels its task', async () => {
         const [to, nobody] = [d().name('slow'), d().name('nobody')];
         const hub = await asker();
         const begun = Promise.withResolvers<void>();
@@ -875,7 +878,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
     });
 
     describe('watching', () => {
-      /** Lists what is seen of a mailbox from now on. */
+      /** Collects the task events of a mailbox from now on. */
       const watched = async (mailbox: string, types?: readonly string[]): Promise<TaskEvent[]> => {
         const events: TaskEvent[] = [];
         await (await hubAt(address(d().near))).watch(mailbox, (event) => events.push(event), { types });
@@ -884,7 +887,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       const inShort = ({ id, state, executor, attempt, error }: TaskEvent): string =>
         [id, state, attempt, executor, error].filter((word) => word !== '').join(' ');
 
-      test('changes nothing: a task waits for its worker, and a broadcast reaches nobody', async () => {
+      test('a watcher neither consumes tasks nor counts as a recipient of broadcasts', async () => {
         const to = d().name('lonely');
         const events = await watched(to);
         const hub = await asker();
@@ -897,7 +900,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
           explain: true,
         });
         expect(wait).toMatchObject({ cause: WaitCause.NO_WORKER, workers: 0 });
-        // Brokers tell each other only now and then which agents are attached.
+        // Brokers exchange their counts of attached agents only periodically.
         await until(async () => (await hub.publish({ to: '*' })).recipients === 0);
         await (await worker()).work(to, (task) => task.text().toUpperCase());
         expect((await request).text()).toBe('HELLO');
@@ -905,7 +908,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(events.map(inShort)).toEqual(['a queued 1', `a running 1 ${to}`, `a succeeded 1 ${to}`]);
       });
 
-      test('shows why attempts fail, and how tasks end', async () => {
+      test('a watcher sees the errors of failed attempts and the outcomes of tasks', async () => {
         const to = `type:${d().name('hard')}`;
         const events = await watched(to, ['try', 'stop']);
         const hub = await asker();
@@ -935,8 +938,8 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       });
     });
 
-    describe('a session', () => {
-      test('whose connection breaks keeps its task, finishes it, and nobody does it again', async () => {
+    describe('sessions', () => {
+      test('a session keeps and completes its task across a broken connection, without a redelivery', async () => {
         const to = `type:${d().name('long')}`;
         const proxy = await startProxy(d().far.embedded.grpcPort);
         closing.push(() => proxy.close());
@@ -960,7 +963,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(runs).toBe(1);
       });
 
-      test('publishes through broken connections once, in order', async () => {
+      test('publishes across broken connections arrive once and in order', async () => {
         const to = d().name('sink');
         const proxy = await startProxy(d().near.embedded.grpcPort);
         closing.push(() => proxy.close());
@@ -979,7 +982,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(got).toEqual(Array.from({ length: 200 }, (_, index) => index));
       });
 
-      test('resumes at any broker, keeps what it lists, and gives back the rest', async () => {
+      test('a session resumes at any broker, keeps the leases that it lists, and releases the others', async () => {
         const to = d().name('roaming');
         const before = await attached(d().far, to);
         await before.publish(['a', 'b', 'c'].map((id) => ({ id, to })));
@@ -1000,7 +1003,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(await after.ids(1)).toEqual(['d']);
       });
 
-      test('is asked for its list when its heartbeats disagree twice', async () => {
+      test('the broker requests the list of leases after two mismatched heartbeats', async () => {
         const to = d().name('silent');
         const agent = await attached(d().far, to);
         await agent.publish(['a', 'b'].map((id) => ({ id, to })));
@@ -1027,7 +1030,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
       afterEach(() => {
         for (const stream of subscribed.splice(0)) stream.cancel();
       });
-      /** The event bus looks for an id everywhere, so each one is used only once. */
+      /** The event bus searches all mailboxes for an id, so each id is used only once. */
       let ids = 0;
       const fresh = (): string => `${what}-${ids++}`;
       const ask = (to: string, from: string, more: EventBusTask = {}) => ({
@@ -1038,7 +1041,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         ...more,
       });
 
-      test('brings tasks to every open stream of their responder, exactly as they were published', async () => {
+      test('every open stream of the responder receives a task exactly as it was published', async () => {
         const to = d().name('worker');
         const streams = [await open(there().tasks(to)), await open(here().tasks(to))];
         const other = await open(there().tasks(d().name('other')));
@@ -1055,7 +1058,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(other.pending).toEqual([]);
       });
 
-      test('brings tasks that came before, once, by priority, of the types that were asked for', async () => {
+      test('a new stream receives queued tasks once, by priority, and filtered by type', async () => {
         const to = d().name('worker');
         const { LOW, CRITICAL } = BusPriority;
         await here().publish(ask(to, 'x', { taskId: 'low', priority: LOW }));
@@ -1070,7 +1073,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(greetings.pending).toEqual([]);
       });
 
-      test('without a responder brings a task to all, and their answers to who asked', async () => {
+      test('a task without a responder reaches every stream, and all results reach the requester', async () => {
         const self = d().name('asker');
         const names = Array.from({ length: 8 }, (_, index) => `crowd-${index}`);
         const workers = await Promise.all(
@@ -1089,7 +1092,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(others.pending).toEqual([]);
       });
 
-      test('brings results to every result stream of the requester, also one that comes later', async () => {
+      test('a result reaches every result stream of the requester, including one that opens later', async () => {
         const [to, self] = [d().name('worker'), d().name('asker')];
         const stream = await open(there().tasks(to));
         const mine = [await open(here().results(self)), await open(there().results(self))];
@@ -1120,7 +1123,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect((await again.next()).taskId).toBe(late.taskId);
       });
 
-      test('ends what still waits by a result, and brings those of unknown tasks to everybody', async () => {
+      test('a result ends a queued task, and the result of an unknown task reaches every result stream', async () => {
         const [to, self] = [d().name('worker'), d().name('asker')];
         const results = await open(here().results(self));
         const task = ask(to, self);
@@ -1136,7 +1139,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         for (const stream of [results, other]) expect((await stream.next()).taskId).toBe(unknown);
       });
 
-      test('brings progress to the progress streams of the requester', async () => {
+      test('progress reaches the progress streams of the requester', async () => {
         const [to, self] = [d().name('worker'), d().name('asker')];
         const stream = await open(there().tasks(to));
         const mine = [await open(here().progresses(self)), await open(there().progresses(self))];
@@ -1160,7 +1163,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect((await other.next()).taskId).toBe(unknown);
       });
 
-      test('and sessions understand each other', async () => {
+      test('event bus clients and sessions exchange tasks, progress and results', async () => {
         const [to, self] = [d().name('worker'), d().name('asker')];
         const results = await open(here().results(self));
         const progress = await open(here().progresses(self));
@@ -1199,7 +1202,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         });
       });
 
-      test('tells who asked that a deadline has passed', async () => {
+      test('the requester of an expired task receives FAILED', async () => {
         const [to, self] = [d().name('worker'), d().name('asker')];
         const results = await open(here().results(self));
         const task = ask(to, self, { deadline: timestampFromMs(Date.now() - 1000) });

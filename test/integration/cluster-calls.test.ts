@@ -34,7 +34,7 @@ function cluster(): TestCluster {
   return started!;
 }
 
-/** The broker whose own shards do not hold that mailbox, and the one whose do. */
+/** The owner of the mailbox (`near`), and another broker (`far`). */
 function farFrom(mailbox: string): { far: TestBroker; near: TestBroker } {
   const near = cluster().ownerOf(mailbox)!;
   return { near, far: cluster().brokers.find((broker) => broker !== near)! };
@@ -58,7 +58,7 @@ async function failure(call: Promise<unknown>): Promise<ServiceError> {
   );
 }
 
-/** Waits until the owners know the tasks: an acknowledged one is in the log, and is read from there. */
+/** Waits until the owners have read the acknowledged tasks from the log. */
 async function queued(prefix: string, count: number): Promise<void> {
   await until(async () => {
     const { mailboxes } = await cluster().brokers[0]!.call(Admin.method.listMailboxes, { prefix });
@@ -66,8 +66,8 @@ async function queued(prefix: string, count: number): Promise<void> {
   });
 }
 
-describe('any broker', () => {
-  test('finds, shows and cancels tasks, whoever serves their mailbox', async () => {
+describe('calls at any broker', () => {
+  test('GetTask and CancelTask find tasks in mailboxes that another broker owns', async () => {
     for (const mailbox of named('call', 6)) {
       const { far, near } = farFrom(mailbox);
       await publish(
@@ -92,7 +92,7 @@ describe('any broker', () => {
     }
   });
 
-  test('says that there is no such task only when all brokers have said so', async () => {
+  test('every broker reports an unknown task as not found', async () => {
     for (const broker of cluster().brokers) {
       const get = (request: object) => failure(broker.call(Broker.method.getTask, request));
       expect(await get({ taskId: 'nowhere' })).toMatchObject({ code: 5 });
@@ -105,7 +105,7 @@ describe('any broker', () => {
     }
   });
 
-  test('lists the tasks of all, in pages that may be asked for anywhere', async () => {
+  test('ListTasks covers all brokers, and its page tokens are valid at any broker', async () => {
     const mailboxes = named('list', 12);
     const [first] = cluster().brokers;
     await publish(
@@ -133,7 +133,7 @@ describe('any broker', () => {
     expect(tasks.map(({ id }) => id)).toEqual(named('t', 4));
   });
 
-  test('lists whole tasks, however large they are', async () => {
+  test('ListTasks pages through large tasks with their payloads', async () => {
     const [first, second] = cluster().brokers;
     const payload = Buffer.alloc(1024 * 1024, 'x');
     await Promise.all(
@@ -158,7 +158,7 @@ describe('any broker', () => {
     );
   });
 
-  test('keeps its link with others, however much a client says', async () => {
+  test('oversized fields from a client do not break the link between brokers', async () => {
     const { far } = farFrom('talker');
     const talker = await Agent.connect(far);
     const much = 'x'.repeat(8 * 1024 * 1024 - 60);
@@ -175,7 +175,7 @@ describe('any broker', () => {
     await talker.status;
   });
 
-  test('lists tasks whose progress is large', async () => {
+  test('ListTasks pages through tasks with large progress payloads', async () => {
     const { far, near } = farFrom('story');
     const ids = named('chapter', 9);
     const writer = await Agent.connect(near);
@@ -199,7 +199,7 @@ describe('any broker', () => {
     await writer.status;
   });
 
-  test('lists the mailboxes of all, in pages', async () => {
+  test('ListMailboxes pages through the mailboxes of all brokers', async () => {
     const names = named('box', 25);
     await publish(cluster().brokers[0]!, ...names.map((to) => ({ to })));
     await queued('box-', 25);
@@ -216,7 +216,7 @@ describe('any broker', () => {
     expect(seen).toEqual(names);
   });
 
-  test('lists the agents of all, and lets go of them when their sessions end', async () => {
+  test('ListAgents covers all brokers, and omits agents whose sessions have ended', async () => {
     const agents = await Promise.all(cluster().brokers.map((broker) => Agent.connect(broker)));
     for (const [index, agent] of agents.entries()) {
       await agent.attach(1, `agent-${index}`);
@@ -241,7 +241,7 @@ describe('any broker', () => {
     });
   });
 
-  test('replays and purges dead letters', async () => {
+  test('dead letters are replayed and purged through a broker that does not own them', async () => {
     for (const mailbox of named('dead', 6)) {
       const { far } = farFrom(mailbox);
       const worker = await Agent.connect(far);
@@ -266,7 +266,7 @@ describe('any broker', () => {
     }
   });
 
-  test('shows every shard with its owner, and all brokers', async () => {
+  test('every broker lists all shards with their owners, and all brokers', async () => {
     const ids = cluster().brokers.map(({ broker }) => broker.id);
     for (const broker of cluster().brokers) {
       const { shards } = await broker.call(Admin.method.listShards, {});
@@ -284,7 +284,7 @@ describe('any broker', () => {
     }
   });
 
-  test('says where a mailbox is served', async () => {
+  test('Locate returns the owner of a mailbox', async () => {
     for (const mailbox of named('where', 6)) {
       const { near, far } = farFrom(mailbox);
       expect(await far.call(Broker.method.locate, { mailbox })).toMatchObject({
@@ -295,7 +295,7 @@ describe('any broker', () => {
     }
   });
 
-  test('counts what all have done together, if it is asked to', async () => {
+  test('Stats sums over all brokers when the cluster is requested', async () => {
     const [one] = cluster().brokers;
     const stats = await one!.call(Admin.method.stats, { cluster: true });
     expect(stats).toMatchObject({ broker: one!.broker.id, brokers: 3 });
@@ -321,7 +321,7 @@ test('a session cancels tasks of mailboxes that another broker serves', async ()
   }
 });
 
-test('a shard moves to the broker that it is given to, and stays there until it is let go', async () => {
+test('a moved shard stays pinned to its new broker until it is unpinned', async () => {
   const mailbox = 'move-00';
   const { near, far } = farFrom(mailbox);
   await publish(far, { id: 'a', to: mailbox });
@@ -354,7 +354,7 @@ test('a shard moves to the broker that it is given to, and stays there until it 
 describe('the event bus', () => {
   const done = { answer: 42 };
 
-  test('takes results at any broker, and brings them to any other', async () => {
+  test('a result published at one broker reaches a stream at another', async () => {
     const [a, b, c] = cluster().brokers as [TestBroker, TestBroker, TestBroker];
     for (const worker of named('legacy', 6)) {
       const requesterAgentId = `asker-${worker}`;
@@ -373,7 +373,7 @@ describe('the event bus', () => {
     }
   });
 
-  test('finds a task that another agent answers than the one it was sent to', async () => {
+  test('a result is matched to its task even if the executor is not the responder', async () => {
     const [a, b, c] = cluster().brokers as [TestBroker, TestBroker, TestBroker];
     const tasks = a.subscribe(EventBus.method.subscribeToTasks, { agentId: 'team-00' });
     const results = b.subscribe(EventBus.method.subscribeToTaskResults, { requesterAgentId: 'boss' });
@@ -395,7 +395,7 @@ describe('the event bus', () => {
     results.cancel();
   });
 
-  test('gives results and progress of tasks that nobody knows to the streams of all brokers', async () => {
+  test('results and progress of unknown tasks reach the streams of all brokers', async () => {
     const [first] = cluster().brokers;
     const results = cluster().brokers.map((broker) =>
       broker.subscribe(EventBus.method.subscribeToTaskResults, { requesterAgentId: 'x', taskIds: ['stray'] }),
@@ -419,7 +419,7 @@ describe('the event bus', () => {
 });
 
 describe('progress', () => {
-  test('reaches the session that asked, and who listens on the event bus, wherever they are', async () => {
+  test('progress reaches the requesting session and event bus streams at other brokers', async () => {
     const [a, b, c] = cluster().brokers as [TestBroker, TestBroker, TestBroker];
     const asker = await Agent.connect(a);
     const worker = await Agent.connect(b);
@@ -442,7 +442,7 @@ describe('progress', () => {
   });
 });
 
-/** Whether the owner of the mailbox knows of somebody who is attached to it. */
+/** Whether the owner of the mailbox has a worker or a listener attached to it. */
 function attachedTo(mailbox: string): boolean {
   const owner = cluster().ownerOf(mailbox)?.broker.ownerOf(mailbox);
   if (!owner) return false;

@@ -30,7 +30,7 @@ async function hubOf({ embedded }: TestBroker, agent?: string): Promise<Hub> {
 const NAMES = Array.from({ length: 12 }, (_, index) => `worker-${index}`);
 
 describe('three brokers', () => {
-  test('share the shards, and each brings tasks from any of them to workers at any of them', async () => {
+  test('brokers share the shards, and relay tasks between clients at any broker', async () => {
     const cluster = await start(server, 3, { shards: 6 });
     await until(() => cluster.served.join() === '2,2,2');
     const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
@@ -42,7 +42,7 @@ describe('three brokers', () => {
     expect(one.broker.sessions.size).toBe(0);
   });
 
-  test('draw a session to the broker that owns what it works on, and no task is lost or done twice', async () => {
+  test('a worker session is redirected to the owner of its mailbox, and no task is lost or runs twice', async () => {
     const cluster = await start(server, 3, {
       shards: 6,
       cluster: { sessions: 'owner' },
@@ -69,7 +69,7 @@ describe('three brokers', () => {
     expect([...seen].sort()).toEqual([...sent].sort());
   });
 
-  test('draw who publishes much to the broker that owns where it goes, and the tasks keep their order', async () => {
+  test('a busy publisher is redirected to the owner of its target mailbox, and its tasks keep their order', async () => {
     const cluster = await start(server, 3, {
       shards: 6,
       cluster: { sessions: 'owner' },
@@ -92,7 +92,7 @@ describe('three brokers', () => {
     expect(seen).toEqual(sent);
   });
 
-  test('that are all told to drain while NATS ends have nobody to wait for', async () => {
+  test('all brokers finish draining while NATS shuts down', async () => {
     const own = await NatsServer.start();
     try {
       const cluster = await start(own, 3, { shards: 6 });
@@ -107,7 +107,7 @@ describe('three brokers', () => {
     }
   });
 
-  test('empty one of them that is drained, say how far it is, and give it shards again when that is taken back', async () => {
+  test('a drained broker hands over its shards and sessions, and gets shards again when the drain is cancelled', async () => {
     const cluster = await start(server, 3, { shards: 6 });
     await until(() => cluster.served.join() === '2,2,2');
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];
@@ -127,7 +127,7 @@ describe('three brokers', () => {
     await until(() => cluster.served.join() === '2,2,2');
   });
 
-  test('lose nothing and repeat nothing when one of them leaves under load', async () => {
+  test('no task is lost or runs twice when a broker stops under load', async () => {
     const cluster = await start(server, 3, { shards: 6, stop: { deadlineMs: '5s' } });
     await until(() => cluster.served.join() === '2,2,2');
     const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
@@ -152,7 +152,7 @@ describe('three brokers', () => {
   });
 });
 
-test('an owner whose memory is full is given no tasks by other brokers either', async () => {
+test('other brokers refuse tasks for an owner whose memory is full', async () => {
   const cluster = await start(server, 1, { shards: 2 });
   const roomy = cluster.brokers[0]!;
   const full = await cluster.add({}, { limits: { memoryHighWaterBytes: '64MiB' } });

@@ -7,7 +7,7 @@ import { brokers } from '../support/broker.ts';
 const PROGRAM = fileURLToPath(new URL('../support/forgetful-worker.ts', import.meta.url));
 const hub = brokers();
 
-test('a process lives on if it has given up requests that nobody awaits', async () => {
+test('abandoned requests that are never awaited do not crash the process', async () => {
   const { embedded } = await hub.start();
   const address = `127.0.0.1:${embedded.grpcPort}`;
   const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, address]);

@@ -15,13 +15,13 @@ afterEach(() => {
   worker?.kill('SIGKILL');
 });
 
-/** Runs a worker, and starts it again each time that it has died, as its supervisor would. */
+/** Runs a worker, and restarts it whenever it exits. */
 function supervise(address: string, capability: string): void {
   worker = spawn(process.execPath, [PROGRAM, address, capability], { stdio: 'ignore', cwd: tmpdir() });
   worker.once('exit', () => supervise(address, capability));
 }
 
-test('a task that kills its worker is given up, and all that the worker held beside it are done', async () => {
+test("a task that kills its worker is dead-lettered, and the worker's other tasks complete", async () => {
   const { embedded } = await hub.start({ session: { graceMs: '1s' } });
   const address = `127.0.0.1:${embedded.grpcPort}`;
   await using asker = await connect({ address, agent: 'asker' });

@@ -45,7 +45,7 @@ async function twoPools(): Promise<TestCluster> {
   return cluster;
 }
 
-/** Makes these the rules, which every broker goes by when it is done. */
+/** Sets the placement rules, and waits until every broker applies them. */
 async function place({ brokers }: TestCluster, ...rules: PlacementRule[]): Promise<void> {
   const { version } = (await brokers[0]!.call(Admin.method.getPlacement, {})).placement!;
   const request = writeRules({ version: Number(version), defaultPool: 'default', rules });
@@ -53,7 +53,7 @@ async function place({ brokers }: TestCluster, ...rules: PlacementRule[]): Promi
   await until(() => brokers.every(({ broker }) => broker.atlas.layout.rules.version === Number(version) + 1));
 }
 
-/** The pools of mailboxes, as any broker says, and whether the broker that serves them is of it. */
+/** The pool of each mailbox, as `Locate` reports it. A mailbox served by a broker of another pool is marked as such. */
 async function poolsOf({ brokers }: TestCluster, mailboxes: readonly string[]): Promise<string[]> {
   const located = mailboxes.map((mailbox, at) =>
     brokers[at % brokers.length]!.call(Broker.method.locate, { mailbox }),
@@ -65,7 +65,7 @@ async function poolsOf({ brokers }: TestCluster, mailboxes: readonly string[]): 
 }
 
 describe('two pools', () => {
-  test('have their own shards, on their own brokers only, and any broker says so', async () => {
+  test('each pool has its own shards on its own brokers, and every broker reports that', async () => {
     const cluster = await twoPools();
     for (const broker of cluster.brokers) {
       const { pools, version } = (await broker.call(Admin.method.getPlacement, {})).placement!;
@@ -84,7 +84,7 @@ describe('two pools', () => {
     }
   });
 
-  test('get what ranges, globs, task types and regions say, from any broker, with workers at any of them', async () => {
+  test('range, glob, task type and region rules place mailboxes, which clients reach from any broker', async () => {
     const cluster = await twoPools();
     await place(
       cluster,
@@ -112,7 +112,7 @@ describe('two pools', () => {
     }
   });
 
-  test('change while tasks are queued, delayed, dead and at work, and nothing is lost, doubled or put out of order', async () => {
+  test('a rule change migrates queued tasks in order, and running tasks complete exactly once', async () => {
     const cluster = await twoPools();
     const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
     const asker = await hubOf(one, 'asker');
@@ -146,12 +146,12 @@ describe('two pools', () => {
 
     const seen: string[] = [];
     await (await hubOf(three)).work('queue', ({ id }) => void seen.push(id), { concurrency: 1 });
-    // What is said again is known where it lives now.
+    // The new shard recognizes republished ids as duplicates.
     await asker.publishBatch(ids.slice(0, 100).map((id) => ({ to: 'queue', id })));
     await until(() => seen.length >= 300);
     expect(seen).toEqual(ids);
 
-    // Who holds something, holds it; the worker gets more from where the mailbox lives now.
+    // The worker keeps its leases, and receives new tasks from the mailbox's new shard.
     const more = asker.request({ to: 'busy', id: 'more' });
     const known = await one.call(Broker.method.getTask, { mailbox: 'busy', taskId: '0' });
     expect(known.task).toMatchObject({ mailbox: 'busy', executor: 'hand' });
@@ -167,7 +167,7 @@ describe('two pools', () => {
     expect((await asker.request({ to: 'busy', id: 'back' })).text()).toBe('done back');
   });
 
-  test('change again and again under load, and every task is done once', async () => {
+  test('every task runs exactly once while the rules change repeatedly under load', async () => {
     const cluster = await twoPools();
     const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
     const names = Array.from({ length: 6 }, (_, index) => `worker-${index}`);
@@ -197,7 +197,7 @@ describe('two pools', () => {
     expect([...seen].sort()).toEqual([...sent].sort());
   });
 
-  test('are emptied each for itself: the last broker of one has nobody to wait for, and the others take its sessions', async () => {
+  test('the last broker of a pool finishes draining, and other pools take over its sessions', async () => {
     const cluster = await twoPools();
     const last = cluster.brokers[2]!;
     const hub = await hubOf(last, 'traveller');
@@ -209,7 +209,7 @@ describe('two pools', () => {
     await until(() => hub.state === 'connected');
   });
 
-  test('take rules of the version that is known only, and for pools that there are', async () => {
+  test('rules with an outdated version, an unknown pool or an invalid region are refused', async () => {
     const cluster = await twoPools();
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];
     await place(cluster, { pool: 'eu-west', region: 'eu-west' });
@@ -226,7 +226,7 @@ describe('two pools', () => {
     expect(await poolsOf(cluster, ['planner@eu-west'])).toEqual(['eu-west']);
   });
 
-  test('are shown, changed by a file, and asked for on the command line', async () => {
+  test('the command line shows, sets and checks placement rules', async () => {
     const cluster = await twoPools();
     const [one] = cluster.brokers as [TestBroker];
     const run = (...args: string[]) =>
@@ -249,7 +249,7 @@ describe('two pools', () => {
     });
     expect((await run('get')).stdout).toMatch(/agents \*@eu-west +eu-west\n/);
     await until(async () => (await run('check', 'planner@eu-west')).stdout.includes('eu-west\n'));
-    // What was read can be written, once.
+    // The output of `get` can be set again, but only once, because it includes the version.
     writeFileSync(file, stdout);
     expect(await run('set', file)).toMatchObject({ code: 0 });
     expect((await run('set', file)).stderr).toMatch(/changed meanwhile/);
@@ -257,7 +257,7 @@ describe('two pools', () => {
     expect((await run('set', file)).stderr).toMatch(/no pool mars/);
   });
 
-  test('split a capability into parts, whose workers get them all, and whose tasks are found by the whole', async () => {
+  test('workers, watchers and GetTask cover all partitions of a partitioned capability', async () => {
     const cluster = await twoPools();
     const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
     const asker = await hubOf(one, 'asker');
@@ -298,7 +298,7 @@ describe('two pools', () => {
     expect([...seen].sort()).toEqual([...ids, ...ids.map((id) => `again ${id}`)].sort());
   });
 
-  test('split a capability into parts, of which the commands that name the whole find the tasks and dead letters', async () => {
+  test('commands that name a partitioned capability find the tasks and dead letters of all partitions', async () => {
     const cluster = await twoPools();
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];
     const run = async (...args: string[]): Promise<unknown> => {
@@ -319,7 +319,7 @@ describe('two pools', () => {
     const { parts } = (await run('placement', 'check', 'type:ocr')) as { parts: { shard: number }[] };
     expect(new Set(parts.map(({ shard }) => shard)).size).toBe(4);
     const { why } = (await run('task', 'why', '7')) as { why: string };
-    expect(why).toMatch(/^nobody works on type:ocr: /);
+    expect(why).toMatch(/^type:ocr has no workers: /);
     expect(await run('task', 'purge', 'type:ocr', '7')).toMatchObject({ purged: 1 });
     const worker = await hubOf(one);
     const working = await worker.work('type:ocr', () => {
@@ -336,7 +336,7 @@ describe('two pools', () => {
     expect(await run('task', 'purge', 'type:ocr', '--all')).toMatchObject({ purged: 18 });
   });
 
-  test('are shown as far as they have brokers, with a word on the one that has none', async () => {
+  test('listings omit a pool without brokers, and warn about it', async () => {
     const cluster = await twoPools();
     await place(cluster, { pool: 'eu-west', region: 'eu-west' });
     const [one] = cluster.brokers as [TestBroker];
@@ -349,12 +349,12 @@ describe('two pools', () => {
       new TestTerminal().run(...args, '--broker', `127.0.0.1:${one.embedded.grpcPort}`);
     for (const command of [['top', '--once'], ['mailboxes'], ['task', 'list']]) {
       let said = await run(...command);
-      // 7: not possible now. The other brokers may have been busy for too long.
+      // Exit code 7 means unavailable: the other brokers may have timed out.
       while (said.code === 7) said = await run(...command);
       const { code, stdout, stderr } = said;
       expect({ command, code }).toEqual({ command, code: 0 });
       expect(stdout).toMatch(/planner/);
-      expect(stderr).toMatch(/^warning: the pool eu-west has no broker; .* What it holds is not shown\n$/);
+      expect(stderr).toMatch(/^warning: the pool eu-west has no broker; .* Its contents are not shown\n$/);
     }
     expect((await run('task', 'get', 'here')).code).toBe(0);
     expect((await run('task', 'get', 'there')).stderr).toMatch(/the pool eu-west has no broker; start one/);

@@ -13,7 +13,7 @@ const hub = brokers();
 
 afterAll(() => rmSync(dir, { recursive: true }));
 
-test('as many tasks of a capability run as the file says now, however many workers would take them', async () => {
+test('the concurrency of a capability across all workers follows the reloaded throttles file', async () => {
   writeFileSync(throttlesFile, '# What our contract allows\ntype:ask = 2\n');
   const broker = await hub.start({ delivery: { throttles: 'type:tell=0', throttlesFile } });
   await using client = await connect({ address: `127.0.0.1:${broker.embedded.grpcPort}` });
@@ -44,7 +44,7 @@ test('as many tasks of a capability run as the file says now, however many worke
   expect(most).toBe(5);
 });
 
-test('what can not be taken is refused by its line', async () => {
+test('an invalid throttles file is refused with its line number', async () => {
   writeFileSync(throttlesFile, 'type:ask = 2\ntype:tell = many\n');
   await expect(hub.start({ delivery: { throttlesFile } })).rejects.toMatchObject({
     code: 'invalid',

@@ -9,7 +9,7 @@ import { brokers } from '../support/broker.ts';
 
 const hub = brokers();
 
-test('a broker does not start on what a later version has written: it would lose what it can not read', async () => {
+test('a broker refuses to start on a log with records of a newer version', async () => {
   const broker = await hub.start({ data: { log: 'file' }, shards: 1 });
   await broker.call(Broker.method.publish, { tasks: [{ id: 'a', to: 'planner' }] });
   const epoch = broker.broker.owners[0]!.begun;

@@ -75,7 +75,7 @@ interface Load {
   stop(): Promise<void>;
 }
 
-/** Keeps one request in flight for each mailbox, so a lost task or result stops its mailbox for good. */
+/** Keeps one request in flight for each mailbox, so a lost task or result blocks its mailbox permanently. */
 async function startLoad(requester: Hub, worker: Hub): Promise<Load> {
   for (const mailbox of MAILBOXES) await worker.work(mailbox, (task) => task.text());
   const completed = MAILBOXES.map(() => 0);

@@ -5,7 +5,7 @@ import { RELEASES } from './versions.ts';
 
 describe.each(RELEASES)('data stored by $name', (release) => {
   test.each(['file', 'jetstream'] as const)(
-    'queued, delayed, repeating and dead tasks, and pending and kept results open whole from the %s log',
+    'queued, delayed, repeating and dead tasks, and pending and kept results are fully readable from the %s log',
     (log) => expectStoredDataToOpen(release, { log, signal: 'SIGTERM', count: 4 }),
     TIMEOUT_MS,
   );

@@ -103,7 +103,7 @@ async function truncateLog(hub: Hub): Promise<void> {
   });
 }
 
-/** Everything that the broker tells about the stored tasks, dead letters and kept results. */
+/** Everything that the broker reports about the stored tasks, dead letters and kept results. */
 async function snapshot(hub: Hub): Promise<unknown[]> {
   const tasks: TaskInfo[] = [];
   for (const mailbox of ['queued', 'delayed', 'repeating', 'dead']) {

@@ -52,7 +52,7 @@ describe.each(RELEASES)('the TypeScript SDK of $name', (release) => {
   );
 
   test.each(mixedVersions(release))(
-    'the programs in its manual print what it says with the SDK of $sdk.name and the broker of $broker.name',
+    'the programs in its manual print the documented output with the SDK of $sdk.name and the broker of $broker.name',
     async ({ sdk, broker }) => {
       await using sandbox = new Sandbox();
       const { grpc } = await sandbox.serve(broker.cli, '--data-log', 'memory');

@@ -5,7 +5,7 @@ import { TestBroker } from './broker.ts';
 import type { NatsServer } from './nats-server.ts';
 import { freePort } from './nats-server.ts';
 
-/** Starts clusters of brokers in this process, which are removed after each test. */
+/** Starts clusters of brokers in this process, and removes them after each test. */
 export function clusters(): {
   start(server: NatsServer, count: number, settings?: Settings): Promise<TestCluster>;
 } {

@@ -5,13 +5,13 @@ import { TaskReader } from '../../src/wire/native/task.ts';
 import type { Ledger } from './ledger.ts';
 import type { SeededRandom } from './random.ts';
 
-/** The most tasks that a crew has on their way to the broker before it publishes more. */
+/** The maximum number of unacknowledged tasks above which a crew stops publishing. */
 const OPEN = 400;
 const LANES: readonly Priority[] = ['low', 'high'];
 
 /**
- * Agents in one session that publish, work and take results until they are stopped, and write all of it into a ledger.
- * They survive any number of crashes of the broker.
+ * Agents in one session that publish, work and receive results until they are stopped, and record everything in a
+ * ledger. They survive any number of broker crashes.
  */
 export class Crew {
   readonly name: string;
@@ -36,7 +36,7 @@ export class Crew {
 
   /**
    * @param shared a mailbox that several crews work on.
-   * @param shown the token that the broker asks for, if any, and how to check its certificate.
+   * @param credentials the token and the TLS options, if the broker requires them.
    */
   static async start(
     name: string,
@@ -62,7 +62,7 @@ export class Crew {
     return this.hub.state === 'connected';
   }
 
-  /** Stops publishing. Resolves when the broker has answered everything that was published. */
+  /** Stops publishing. Resolves when every publish has its outcome. */
   async rest(): Promise<void> {
     this.publishing = false;
     await this.publisher;

@@ -1,4 +1,4 @@
-/** A queue of things that arrive one by one, for tests that wait for the next one. */
+/** An asynchronous queue, for tests that wait for the next item. */
 export class Inbox<T> {
   private readonly arrived: T[] = [];
   private waiters: {
@@ -8,7 +8,7 @@ export class Inbox<T> {
   }[] = [];
   private ended: Error | undefined;
 
-  /** What has arrived, and has not been taken yet. */
+  /** The items that have arrived and have not been taken. */
   get pending(): readonly T[] {
     return this.arrived;
   }
@@ -38,8 +38,8 @@ export class Inbox<T> {
     return items;
   }
 
-  /** No more items will arrive: rejects everybody who waits for one. */
-  end(error: Error = new Error('nothing arrives any more')): void {
+  /** Closes the queue, and rejects all pending calls of `next`. */
+  end(error: Error = new Error('the inbox is closed')): void {
     this.ended = error;
     for (const { reject } of this.waiters.splice(0)) reject(error);
   }

@@ -15,9 +15,9 @@ const MAILBOX = 'type:ask';
 
 /** A session with workers for one capability, and the owner of its mailbox. */
 export class Workforce {
-  /** What it holds, oldest first. */
+  /** The leases that the session holds, oldest first. */
   readonly leases: LeaseName[] = [];
-  /** All that it has got, in order. */
+  /** All delivered tasks, in order. */
   readonly delivered: TaskFields[] = [];
   readonly workers: Consumer[] = [];
   owner: Owner;
@@ -69,7 +69,7 @@ export class Workforce {
     this.owner.settled(() => {});
   }
 
-  /** Another owner takes over, and is told what the session holds and where it is attached. */
+  /** Starts a new owner, and restores the session's leases and attachments on it. */
   changeOwner(): void {
     this.clock.advance(100);
     this.owner.stop();
@@ -78,7 +78,7 @@ export class Workforce {
     for (const { window, spec } of this.workers.splice(0)) this.attach(window, spec.agent, spec.types);
   }
 
-  /** Who works on each of its tasks, according to the owner. */
+  /** The executor of each lease, according to the owner. */
   executors(): string[] {
     const { holders } = this.owner;
     return this.leases.map((lease) => holders.executor(holders.held(lease, SESSION)));
