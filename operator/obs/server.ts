@@ -27,15 +27,15 @@ export function serveHttp(
       case '/healthz':
         return answer(200, 'ok\n');
       case '/readyz':
-        return ready() ? answer(200, 'ok\n') : answer(503, 'not everything has been seen yet\n');
+        return ready() ? answer(200, 'ok\n') : answer(503, 'caches are not synced yet\n');
       case '/metrics':
         metrics.metrics().then(
           (text) => answer(200, text, metrics.contentType),
-          () => answer(500, 'the figures can not be read\n'),
+          () => answer(500, 'failed to collect metrics\n'),
         );
         return;
       default:
-        return answer(404, 'there are /healthz, /readyz and /metrics\n');
+        return answer(404, 'not found; use /healthz, /readyz or /metrics\n');
     }
   });
   server.requestTimeout = 10_000;

@@ -208,7 +208,7 @@ const NOTHING = {
 
 /** The prerequisite that new pods are missing; undefined if they can start. */
 function prerequisite(missingSecrets: number, configFaults: number): string | undefined {
-  if (missingSecrets > 0) return 'Secrets that pods need';
+  if (missingSecrets > 0) return 'required Secrets';
   return configFaults > 0 ? 'a valid configuration' : undefined;
 }
 
@@ -280,12 +280,12 @@ function missingSecrets({ cluster, secrets, kinds, children }: Snapshot): readon
     const found = secrets[name];
     if (found === undefined) {
       if (field === 'spec.tls.issuerRef') return [notIssued(name, kinds.certificate, children)];
-      const message = `${field}: there is no Secret ${name} in namespace ${cluster.metadata.namespace}; make it, with the key ${keys.join(' and ')}`;
+      const message = `${field}: Secret ${name} not found in namespace ${cluster.metadata.namespace}; create it with the key ${keys.join(' and ')}`;
       return [{ reason: 'SecretNotFound', message }];
     }
     const lacking = keys.filter((key) => !found.keys.includes(key));
     if (lacking.length === 0) return [];
-    const message = `${field}: the Secret ${name} has nothing in the key ${lacking.join(' and ')}; it has ${found.keys.join(', ') || 'none'}`;
+    const message = `${field}: Secret ${name} has no value for the key ${lacking.join(' and ')}; its keys: ${found.keys.join(', ') || 'none'}`;
     return [{ reason: 'SecretKeyNotFound', message }];
   });
 }
@@ -294,7 +294,7 @@ function missingSecrets({ cluster, secrets, kinds, children }: Snapshot): readon
 function notIssued(name: string, known: boolean, children: readonly KubeObject[]): Blocker {
   if (!known) {
     const message =
-      'spec.tls.issuerRef: this Kubernetes has no kind Certificate of cert-manager.io/v1; install cert-manager, or name a ' +
+      'spec.tls.issuerRef: the Certificate CRD (cert-manager.io/v1) is not installed; install cert-manager, or name a ' +
       'Secret in spec.tls.secretName instead';
     return { reason: 'CertManagerNotFound', message };
   }
@@ -312,13 +312,13 @@ function missingOthers(snapshot: Snapshot): readonly Blocker[] {
   const found = [...otherServers(cluster, children, natsVolumes)];
   const names = [nameOf.natsCredentials(cluster), nameOf.natsSystem(cluster)];
   if (nats.managed !== undefined && natsKeys === undefined && names.every((name) => secrets[name])) {
-    const message = `the Secrets ${names.join(' and ')} don't hold seeds of nkeys, which the operator has made; restore them, or delete both: others are made, and taken one pod after the other`;
+    const message = `the Secrets ${names.join(' and ')} don't contain valid nkey seeds; restore them, or delete both, and the operator generates new ones and rolls them out one pod at a time`;
     found.push({ reason: 'NatsCredentialsBroken', message });
   }
   if (auth.serviceAccounts !== undefined && (auth.serviceAccounts.issuer ?? issuer) === undefined) {
     const message =
-      'spec.auth.serviceAccounts.issuer: the API server does not tell the operator who signs the tokens of service ' +
-      'accounts; say it, as kubectl get --raw /.well-known/openid-configuration does';
+      'spec.auth.serviceAccounts.issuer: the operator can not discover the issuer of service account ' +
+      'tokens; set it to the issuer shown by kubectl get --raw /.well-known/openid-configuration';
     found.push({ reason: 'IssuerUnknown', message });
   }
   return found;

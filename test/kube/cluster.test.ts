@@ -203,7 +203,7 @@ test('what can not work is said, with what to do about it', async () => {
   const said = {
     unconnected: /nobody:4222.*NATS does not answer/,
     unplaced: /Insufficient cpu.*smaller resources/,
-    unknown: /no Secret missing in namespace agents; make it/,
+    unknown: /Secret missing not found in namespace agents; create it/,
   };
   await hub.apply(wrong('unconnected', {}));
   await hub.apply(wrong('unplaced', { pools: [{ name: 'default', resources: huge }] }));

@@ -307,7 +307,7 @@ describe('the operator, on a real API server', () => {
     await eventually(async () => (await replicas()) > 4, 60_000);
     const { pools } = await status();
     expect(pools?.[0]?.scaling?.changes?.at(-1)?.reason).toMatch(
-      /the busiest broker carries .* tasks\/s, of 1,000 it should/,
+      /the busiest broker handles .* tasks\/s, target 1,000/,
     );
     workloads.load = 0;
     await eventually(async () => (await replicas()) === 2, 90_000);

@@ -110,7 +110,7 @@ export function decideScale(input: ScaleInput): ScaleDecision {
     return finish({ replicas, recommended: replicas, limit: 'bounds', reason: bound });
   }
   if (view.documents.length === 0) {
-    const reason = `stays at ${current}: no broker has told its load`;
+    const reason = `stays at ${current}: no broker has reported its load`;
     return finish({ replicas: current, recommended: current, limit: 'unknown', reason });
   }
 
@@ -128,7 +128,7 @@ export function decideScale(input: ScaleInput): ScaleDecision {
   const recommended = fitting;
 
   if (recommended < current && view.stale.length > 0) {
-    const reason = `stays at ${current}: ${recommended} would do, but ${view.stale.join(', ')} has not told its load lately`;
+    const reason = `stays at ${current}: ${recommended} would be enough, but there is no recent load report from ${view.stale.join(', ')}`;
     return finish({ replicas: current, recommended: current, limit: 'stale', reason, metrics });
   }
   const stable = stabilized(recommended, { now, spec, current, history });
@@ -136,7 +136,7 @@ export function decideScale(input: ScaleInput): ScaleDecision {
   const done = { recommended, metrics };
   if (replicas !== stable) {
     const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
-    const reason = `${way}: ${why}; the policy of ${policy} allows no more for now`;
+    const reason = `${way}: ${why}; limited by the scaling policy (${policy})`;
     return finish({ ...done, replicas, limit: 'rate', reason });
   }
   if (replicas !== recommended) {
@@ -145,12 +145,12 @@ export function decideScale(input: ScaleInput): ScaleDecision {
         ? [spec.scaleDown.stabilizationWindowSeconds, 'more']
         : [spec.scaleUp.stabilizationWindowSeconds, 'fewer'];
     const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
-    const reason = `${way}: ${recommended} would do now, but within the last ${seconds} s ${extreme} were asked for`;
+    const reason = `${way}: ${recommended} recommended now, but ${extreme} within the stabilization window of ${seconds} s`;
     return finish({ ...done, replicas, limit: 'window', reason });
   }
   if (fitting !== bounded) {
     const way = replicas === current ? `stays at ${current}` : `${current} → ${replicas}`;
-    const reason = `${way}: ${bounded} would do by the load, but could not hold the backlog in memory`;
+    const reason = `${way}: ${bounded} would be enough for the load, but could not hold the backlog in memory`;
     return finish({ ...done, replicas, limit: 'backlog', reason });
   }
   const capped =
@@ -370,12 +370,12 @@ function withRoom(held: number, members: number): number {
 }
 
 function explain({ name, current, target, replicas }: Metric, from: number): string {
-  const carries = name === 'tasksPerSecond' ? 'the busiest broker carries' : 'each broker has';
+  const carries = name === 'tasksPerSecond' ? 'the busiest broker handles' : 'each broker has';
   const what = { tasksPerSecond: 'tasks/s', agents: 'agents', cpu: 'of CPU', memory: 'of memory' }[name];
   const verdict =
     replicas === from
-      ? `which suits ${target}`
-      : `of ${target} it should; ${replicas === 1 ? 'one broker is' : `${replicas} brokers are`} needed`;
+      ? `target ${target}`
+      : `target ${target}; ${replicas === 1 ? 'one broker is' : `${replicas} brokers are`} needed`;
   return `${carries} ${current} ${what}, ${verdict}`;
 }
 

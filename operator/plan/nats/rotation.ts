@@ -32,9 +32,12 @@ export function planNatsRotation({ keys, wish, servers, brokers }: RotationInput
     const late = brokers.filter(
       ({ answers }) => answers.failure !== undefined || answers.capacity?.natsUser !== keys.current,
     );
-    if (late.length === 0) return { step: 'finish', waits: 'the servers are to forget the former one' };
+    if (late.length === 0) return { step: 'finish', waits: 'removing the old credential from the servers' };
     const names = listed(late.map(({ name }) => name));
-    return { step: undefined, waits: `${names} still has to take the new one, which is a file in its pod` };
+    return {
+      step: undefined,
+      waits: `waiting for ${names} to load the new credential from the mounted Secret`,
+    };
   }
   if (keys.next !== undefined) {
     const told =
@@ -42,9 +45,9 @@ export function planNatsRotation({ keys, wish, servers, brokers }: RotationInput
       servers.pods.filter(({ ready }) => ready).length === servers.servers;
     return {
       step: told ? 'promote' : undefined,
-      waits: 'the servers are told of the new one, one after the other',
+      waits: 'adding the new credential to the servers, one at a time',
     };
   }
   const wanted = wish !== undefined && wish !== keys.rotation;
-  return { step: wanted ? 'begin' : undefined, waits: wanted ? 'a new one is made' : undefined };
+  return { step: wanted ? 'begin' : undefined, waits: wanted ? 'generating a new credential' : undefined };
 }

@@ -25,7 +25,7 @@ export function otherServers(
   const { name } = cluster.metadata;
   const message =
     `${volumes[0]!.claim} has tasks of a deleted cluster ${name} with ${counted(former, 'NATS server')}, which would be ` +
-    `lost with ${servers}: delete the BrokerCluster and make it anew with nats.managed.servers: ${former}, or under ` +
+    `lost with ${servers}: delete the BrokerCluster and recreate it with nats.managed.servers: ${former}, or under ` +
     `another name; or delete those tasks with kubectl delete pvc -l ${LABEL.cluster}=${name}`;
   return [{ reason: 'VolumesOfOthers', message }];
 }

@@ -63,27 +63,31 @@ export function planDrain(input: DrainInput): DrainStep {
 
   if (victim.deleting && !isLost(victim, now)) return wait(`${victim.name} is stopping`);
   if (isLost(victim, now)) {
-    return { step: 'remove', reason: `the node of ${victim.name} has been silent for more than a minute` };
+    return {
+      step: 'remove',
+      reason: `the node of ${victim.name} has been unreachable for more than a minute`,
+    };
   }
-  if (!victim.running) return { step: 'remove', reason: `${victim.name} does not run, so it holds nothing` };
+  if (!victim.running)
+    return { step: 'remove', reason: `${victim.name} is not running, so there is nothing to drain` };
 
   const unready = others.filter(
     (pod) =>
       !pod.ready && (cause === 'Update' || (pod.ordinal < desired && !getsItsPlace(pod, others, input))),
   );
   if (drain === undefined && unready.length > 0) {
-    return wait(`${unready[0]!.name} is not ready; until it is, no other broker is taken away`);
+    return wait(`${unready[0]!.name} is not ready; until it is, no other broker is removed`);
   }
   const heirs = others.filter(({ ready, answers }) => ready && answers.capacity?.draining !== true);
   if (heirs.length === 0 && (others.length === 0 || desired === 0)) {
-    return { step: 'remove', reason: `${victim.name} is the only broker: there is nobody to hand over to` };
+    return { step: 'remove', reason: `${victim.name} is the only broker, so it can't be drained` };
   }
   if (heirs.length === 0) {
-    const reason = `${victim.name} is the only broker that works, and stays until there is another one`;
+    const reason = `${victim.name} is the only working broker, and stays until another one is ready`;
     return { step: 'wait', reason, held: false };
   }
   if (victim.answers.deaf === true) {
-    const reason = `${victim.name} was started with another admin token: it hands over when it is stopped, not before`;
+    const reason = `${victim.name} was started with a different admin token, so it drains only when it is stopped`;
     return { step: 'remove', reason };
   }
 
@@ -92,11 +96,11 @@ export function planDrain(input: DrainInput): DrainStep {
   const { shards = 0, sessions = 0, leases = 0 } = kept;
   const { drain: answer } = victim.answers;
   if (drain !== undefined && answer?.state === 'drained' && shards === 0) {
-    return { step: 'remove', reason: `${victim.name} is empty` };
+    return { step: 'remove', reason: `${victim.name} is drained` };
   }
   const left = `${counted(shards, 'shard')}, ${counted(sessions, 'session')} and ${counted(leases, 'lease')} left`;
   if (now >= deadline) {
-    const late = `${victim.name} was not empty within ${input.deadlineSeconds} s: ${left}`;
+    const late = `${victim.name} was not drained within ${input.deadlineSeconds} s: ${left}`;
     if (input.onTimeout === 'Force') return { step: 'remove', reason: `${late}; drain.onTimeout is Force` };
     return {
       step: 'wait',
@@ -107,10 +111,10 @@ export function planDrain(input: DrainInput): DrainStep {
   }
   if (drain === undefined || answer === undefined || answer.state === 'serving') {
     const { failure } = victim.answers;
-    const trouble = failure === undefined ? '' : ` (it could not be asked: ${failure})`;
-    return { step: 'evacuate', reason: `${victim.name} is told to hand over${trouble}`, drain: kept };
+    const trouble = failure === undefined ? '' : ` (the last request failed: ${failure})`;
+    return { step: 'evacuate', reason: `requesting a drain of ${victim.name}${trouble}`, drain: kept };
   }
-  return { step: 'wait', held: false, reason: `${victim.name} is handing over: ${left}`, drain: kept };
+  return { step: 'wait', held: false, reason: `${victim.name} is draining: ${left}`, drain: kept };
 }
 
 /**

@@ -47,7 +47,7 @@ export function unreachablePod(pods: readonly PodView[]): readonly Removal[] {
   if (pods.some(({ deleting }) => deleting)) return [];
   const deaf = pods.filter(({ answers }) => answers.deaf === true);
   const next = deaf.find(({ ready }) => !ready) ?? (pods.every(({ ready }) => ready) ? deaf[0] : undefined);
-  const reason = 'it was started with another admin token';
+  const reason = 'it was started with a different admin token';
   return next === undefined ? [] : [{ pod: next, force: false, reason }];
 }
 
@@ -81,7 +81,7 @@ function mute(spec: unknown, views: readonly PodView[], pool: string, set: strin
   const hopeless = views.length > 0 && views.every(({ trouble }) => trouble !== undefined);
   if (replicas !== 0 && !hopeless) return undefined;
   const message =
-    `pool ${pool} is no more in the spec and has no broker that could hand over what it may still hold: add it again ` +
-    `with a replica, or delete StatefulSet ${set} if that may be lost`;
+    `pool ${pool} was removed from the spec and has no broker to migrate its remaining tasks: add it again ` +
+    `with a replica, or delete StatefulSet ${set} if those tasks may be lost`;
   return { reason: 'PoolWithoutBrokers', message };
 }

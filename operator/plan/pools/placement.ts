@@ -45,7 +45,7 @@ export function planPlacement(
   const nothing = { change: undefined, obstacles: [], status: status.placement };
   if (!managesPlacement(cluster, children)) return { ...nothing, inForce: true, pending: undefined };
   if (known === undefined) {
-    return { ...nothing, inForce: false, pending: 'no broker has told yet which placement rules it knows' };
+    return { ...nothing, inForce: false, pending: 'no broker has reported its placement rules yet' };
   }
   const there = new Set(known.pools.map(({ name }) => name));
   const absent = cluster.spec.pools.filter((pool) => !there.has(brokerPool(cluster, pool)));
@@ -73,7 +73,7 @@ export function planPlacement(
     change: { version: known.version, defaultPool: DEFAULT_POOL, rules },
     obstacles,
     inForce: false,
-    pending: 'the brokers are told the placement rules',
+    pending: 'sending the placement rules to the brokers',
     status: kept,
   };
 }
@@ -110,8 +110,8 @@ function otherShards(cluster: BrokerCluster, { pools }: PlacementDocument): read
     const wished = shardsOf(cluster, pool);
     if (known === undefined || known.shards === wished) return [];
     const message =
-      `pool ${pool.name} was made with ${counted(known.shards, 'shard')}, which can't be changed, and the spec says ` +
-      `${wished}: make it a pool of another name, or again with shards: ${known.shards}`;
+      `pool ${pool.name} was created with ${counted(known.shards, 'shard')}, which can't be changed, and the spec says ` +
+      `${wished}: rename the pool, or add it again with shards: ${known.shards}`;
     return [{ reason: 'PoolShardsFixed', message }];
   });
 }

@@ -55,7 +55,7 @@ export function lostPods(pods: readonly PodView[], now: number, blind: boolean):
     .map((pod) => ({
       pod,
       force: true,
-      reason: `its node ${pod.node ?? ''} has been silent for more than a minute`,
+      reason: `its node ${pod.node ?? ''} has been unreachable for more than a minute`,
     }));
 }
 
@@ -266,7 +266,7 @@ function unsettledShards(
   if (pods.some(({ answers }) => answers.deaf === true)) return undefined;
   const serving = pods.filter(({ ready }) => ready);
   const mute = serving.find(({ answers }) => answers.capacity === undefined);
-  if (mute !== undefined) return `${mute.name} has not told yet which shards it has`;
+  if (mute !== undefined) return `${mute.name} has not reported its shards yet`;
   const owners = new Map<number, number>();
   for (const { answers } of pods) {
     for (const { shard } of answers.capacity?.shards ?? []) {
@@ -274,7 +274,7 @@ function unsettledShards(
     }
   }
   const unserved = shards - owners.size;
-  if (unserved > 0) return `${unserved} of ${shards} shards are without an owner`;
+  if (unserved > 0) return `${unserved} of ${shards} shards have no owner`;
   const moving = [...owners].filter(([, count]) => count > 1).length;
-  return moving > 0 ? `${moving} of ${shards} shards are changing hands` : undefined;
+  return moving > 0 ? `${moving} of ${shards} shards are moving between brokers` : undefined;
 }

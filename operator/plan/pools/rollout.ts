@@ -78,7 +78,7 @@ export function planRollout(input: RolloutInput): Rollout {
   if (input.paused) return { state: 'paused', updated, reason: `the update is paused, ${remaining}` };
   // New pods would be created from the old revision.
   if (input.template !== revision)
-    return { state: 'waiting', updated, reason: `the StatefulSet is not changed yet, ${remaining}` };
+    return { state: 'waiting', updated, reason: `the StatefulSet is not updated yet, ${remaining}` };
   if (input.manual) {
     return {
       state: 'manual',
@@ -98,7 +98,7 @@ export function planRollout(input: RolloutInput): Rollout {
       updated,
       pod,
       useless: true,
-      reason: `${pod.name} is outdated and does not work`,
+      reason: `${pod.name} is outdated and failing`,
     };
   }
   if (broken !== undefined) {
@@ -111,7 +111,7 @@ export function planRollout(input: RolloutInput): Rollout {
       state: 'stuck',
       updated,
       trouble,
-      reason: `the update stops at ${broken.name}, ${trouble.reason}${message}; the other brokers go on as they are`,
+      reason: `the update is stuck at ${broken.name}, ${trouble.reason}${message}; the other brokers keep running unchanged`,
     };
   }
   // If the operator stopped before it deleted a draining pod, the status may not record that drain.
@@ -123,7 +123,7 @@ export function planRollout(input: RolloutInput): Rollout {
       updated,
       pod: left,
       useless: false,
-      reason: `${left.name} is being emptied, ${remaining}`,
+      reason: `${left.name} is draining, ${remaining}`,
     };
   }
   if (unready !== undefined) {
@@ -134,7 +134,7 @@ export function planRollout(input: RolloutInput): Rollout {
     return {
       state: 'waiting',
       updated,
-      reason: `${counted(replicas - pods.length, 'pod')} not made yet, ${remaining}`,
+      reason: `${counted(replicas - pods.length, 'pod')} not created yet, ${remaining}`,
     };
   }
   if (input.unsettled !== undefined)

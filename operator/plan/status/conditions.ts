@@ -71,11 +71,11 @@ export function available({ pools, obstacles }: ConditionInput): ConditionResult
       type,
       status: 'False',
       reason: 'NoBrokers',
-      message: 'replicas is 0: there are to be no brokers',
+      message: 'the cluster is scaled to 0 brokers',
     };
   }
   if (without.length === 0) {
-    return { type, status: 'True', reason: 'BrokersReady', message: 'every pool has brokers that are ready' };
+    return { type, status: 'True', reason: 'BrokersReady', message: 'every pool has a ready broker' };
   }
   const names = listed(without.map(({ pool }) => pool.name));
   const hint = obstacles.length > 0 ? ', see Degraded' : '';
@@ -96,7 +96,7 @@ export function progressing({ cluster, pools, nats, ...situation }: ConditionInp
   }
   const { rotating, placement, leaving, former } = situation;
   if (former[0] !== undefined) {
-    const message = `${former[0]} belongs to a BrokerCluster of the same name that was deleted, and has to go first`;
+    const message = `${former[0]} belongs to a deleted BrokerCluster of the same name, and must be removed first`;
     return { type, status: 'True', reason: 'FormerLeaving', message };
   }
   const stuck = rolloutsOf({ pools, nats }).find(
@@ -143,14 +143,14 @@ export function progressing({ cluster, pools, nats, ...situation }: ConditionInp
     return { type, status: 'True', reason: 'Placing', message: placement.pending };
   }
   if (leaving.length > 0) {
-    const message = `pool ${listed(leaving)} is no more in the spec, and goes when nothing is left in it`;
+    const message = `pool ${listed(leaving)} was removed from the spec, and will be deleted when it is empty`;
     return { type, status: 'True', reason: 'PoolEmptying', message };
   }
   if (rotating !== undefined) {
-    const message = `the credential of the brokers with NATS is being exchanged: ${rotating}`;
+    const message = `rotating the brokers' NATS credential: ${rotating}`;
     return { type, status: 'True', reason: 'NatsRotating', message };
   }
-  return { type, status: 'False', reason: 'Complete', message: 'all is as the spec says' };
+  return { type, status: 'False', reason: 'Complete', message: 'the cluster matches the spec' };
 }
 
 /** Removes the shard counts, which are volatile. */
@@ -184,7 +184,7 @@ export function degraded({ now, cluster, pools, nats, health, obstacles }: Condi
   if (found.length === 0) found.push(...losses(health.lost));
   const [first] = found;
   if (first === undefined) {
-    return { type, status: 'False', reason: 'AsExpected', message: 'nothing is known to be wrong' };
+    return { type, status: 'False', reason: 'AsExpected', message: 'no problems detected' };
   }
   const message = [...new Set(found.map((each) => each.message))].slice(0, 5).join('. ');
   return { type, status: 'True', reason: first.reason, message };
@@ -196,12 +196,12 @@ function* losses(lost: readonly LostPod[]): Generator<Blocker> {
   const names = (pods: readonly LostPod[]): string => listed(pods.map(({ name }) => name));
   for (const [node, pods] of byNode) {
     if (node === undefined) continue;
-    const message = `lost ${names(pods)}: node ${node} does not answer; ${remedy({ reason: NODE_LOST, message: '' })}`;
+    const message = `lost ${names(pods)}: node ${node} is unreachable; ${remedy({ reason: NODE_LOST, message: '' })}`;
     yield { reason: NODE_LOST, message };
   }
   const others = byNode.get(undefined);
   if (others === undefined) return;
-  const message = `lost ${names(others)}; Kubernetes restarts lost pods; if this lasts, ${remedy({ reason: NOT_READY, message: '' })}`;
+  const message = `lost ${names(others)}; Kubernetes restarts lost pods; if this persists, ${remedy({ reason: NOT_READY, message: '' })}`;
   yield { reason: POD_LOST, message };
 }
 
@@ -220,7 +220,7 @@ function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: numbe
     const said = message === '' ? '' : `: ${message}`;
     yield {
       reason,
-      message: `${names} ${others.length === 0 ? 'does' : 'do'} not work, ${reason}${said}; ${remedy(first!.trouble)}`,
+      message: `${names} ${others.length === 0 ? 'is' : 'are'} failing, ${reason}${said}; ${remedy(first!.trouble)}`,
     };
   }
 }
@@ -229,7 +229,7 @@ function* troubles(pods: readonly PodView[], now: number, deadlineSeconds: numbe
 function troubleWith(pod: PodView, now: number, progressDeadlineSeconds: number): PodProblem | undefined {
   if (pod.ready) return undefined;
   if (pod.trouble !== undefined) return pod.trouble;
-  if (isLost(pod, now)) return { reason: NODE_LOST, message: `node ${pod.node ?? ''} does not answer` };
+  if (isLost(pod, now)) return { reason: NODE_LOST, message: `node ${pod.node ?? ''} is unreachable` };
   if (pod.deleting || !isLate(pod, { now, progressDeadlineSeconds })) return undefined;
   return { reason: NOT_READY, message: `not ready within ${progressDeadlineSeconds} s` };
 }
@@ -237,8 +237,8 @@ function troubleWith(pod: PodView, now: number, progressDeadlineSeconds: number)
 function remedy({ reason, message }: PodProblem): string {
   if (reason === UNSCHEDULABLE && /persistentvolumeclaim/i.test(message)) {
     return (
-      'see kubectl get pvc: make the storage class that it names, or a default one if it names none; for another one delete ' +
-      'the BrokerCluster and that claim, and make it anew'
+      'see kubectl get pvc: create the storage class that it names, or a default one if it names none; to use another class, delete ' +
+      'the BrokerCluster and that claim, and recreate the BrokerCluster'
     );
   }
   switch (reason) {
@@ -250,11 +250,11 @@ function remedy({ reason, message }: PodProblem): string {
     case UNSCHEDULABLE:
       return 'give the pool smaller resources or another topology, or add nodes';
     case 'CreateContainerConfigError':
-      return 'make the Secret or ConfigMap that it names';
+      return 'create the Secret or ConfigMap that it names';
     case OUT_OF_MEMORY:
       return 'raise resources.limits.memory';
     case NODE_LOST:
-      return 'bring the node back, or, if it is gone for good, remove it with kubectl delete node';
+      return 'restore the node or, if it is permanently lost, remove it with kubectl delete node';
     case NOT_READY:
       return 'see kubectl describe pod and kubectl logs';
     default:
@@ -276,13 +276,13 @@ export function scalingActive({ cluster, pools, foreignAutoscalers }: ConditionI
   }
   if (mode === 'Auto' && foreignAutoscalers.length > 0) {
     const message =
-      `HorizontalPodAutoscaler ${listed(foreignAutoscalers)} sets spec.replicas, which does not count in mode Auto: ` +
+      `HorizontalPodAutoscaler ${listed(foreignAutoscalers)} sets spec.replicas, which is ignored in mode Auto: ` +
       'delete it, or set autoscaling.mode to Manual';
     return { type, status: 'True', reason: 'ForeignAutoscaler', message };
   }
   const blind = pools.find(({ scale }) => scale?.limit === 'unknown');
   if (blind !== undefined) {
-    const message = `no broker of pool ${blind.pool.name} has told its load`;
+    const message = `no broker of pool ${blind.pool.name} has reported its load`;
     return { type, status: 'False', reason: 'CapacityUnknown', message };
   }
   const where = (name: string): string => (pools.length > 1 ? `${name}: ` : '');
@@ -301,7 +301,7 @@ function unheeded({ cluster, pools }: Pick<ConditionInput, 'cluster' | 'pools'>)
   const own = pools.find(({ pool }) => pool.name === defaultPool(cluster).name);
   if (autoscaling.mode !== 'Auto' || own === undefined || own.desired === replicas) return [];
   return [
-    `spec.replicas, ${replicas}, was only to begin with: set minReplicas and maxReplicas, or autoscaling.mode to Manual`,
+    `spec.replicas (${replicas}) is only the initial count: set minReplicas and maxReplicas, or autoscaling.mode to Manual`,
   ];
 }
 
@@ -310,7 +310,7 @@ export function capacityStale({ pools }: ConditionInput): ConditionResult {
   const type = 'CapacityStale';
   const stale = pools.flatMap(({ scale, pods }) => scale?.stale ?? neverHeard(pods));
   if (stale.length === 0) {
-    return { type, status: 'False', reason: 'Fresh', message: 'every ready broker tells its load' };
+    return { type, status: 'False', reason: 'Fresh', message: 'every ready broker reports its load' };
   }
   const failures = pools
     .flatMap(({ pods }) => pods)
@@ -319,8 +319,8 @@ export function capacityStale({ pools }: ConditionInput): ConditionResult {
     );
   const why = failures.length > 0 ? ` (${failures[0]})` : '';
   const message =
-    `${listed(stale)} did not answer GET /capacity lately${why}: see that the operator may reach the HTTP port, by ` +
-    'spec.networkPolicy.http too; until then no broker is replaced, or taken away for low load';
+    `${listed(stale)} did not respond to GET /capacity recently${why}: check that the operator can reach the HTTP port, including ` +
+    'spec.networkPolicy.http; until then no broker is replaced or scaled down';
   return { type, status: 'True', reason: 'NoAnswer', message };
 }
 
@@ -337,7 +337,7 @@ export function shardHot({ cluster, pools }: ConditionInput): ConditionResult {
   const shards = pools.flatMap(({ scale }) => scale?.hot ?? []);
   const hot = shards.map(({ shard }) => String(shard));
   if (hot.length === 0) {
-    return { type, status: 'False', reason: 'Even', message: 'no shard is too much for one broker' };
+    return { type, status: 'False', reason: 'Even', message: 'no shard exceeds the target of one broker' };
   }
   const target = amount(cluster.spec.autoscaling.targets.tasksPerSecond);
   const [which, theirs] =
@@ -360,10 +360,9 @@ function busiestMailbox({ shard, mailbox }: HotShard): readonly string[] {
 export function draining({ pools }: ConditionInput): ConditionResult {
   const type = 'Draining';
   const drains = pools.flatMap(({ drain }) => (drain === undefined ? [] : [drain]));
-  if (drains.length === 0)
-    return { type, status: 'False', reason: 'None', message: 'no broker is being emptied' };
-  const causes = { ScaleDown: 'fewer are needed', Update: 'it is to be replaced' };
-  const message = drains.map(({ pod, cause }) => `${pod} is being emptied: ${causes[cause]}`).join('; ');
+  if (drains.length === 0) return { type, status: 'False', reason: 'None', message: 'no broker is draining' };
+  const causes = { ScaleDown: 'the pool is scaling down', Update: 'it is being replaced' };
+  const message = drains.map(({ pod, cause }) => `${pod} is draining: ${causes[cause]}`).join('; ');
   return { type, status: 'True', reason: drains[0]!.cause, message };
 }
 
@@ -382,7 +381,12 @@ function ready(judged: Verdicts): ConditionResult {
     judged.filter((each) => each.type === type && each.reason !== good),
   );
   if (why !== undefined) return { ...why, type: 'Ready', status: 'False' };
-  return { type: 'Ready', status: 'True', reason: 'Complete', message: 'all brokers work as the spec says' };
+  return {
+    type: 'Ready',
+    status: 'True',
+    reason: 'Complete',
+    message: 'all brokers are ready and match the spec',
+  };
 }
 
 /** Evaluates all conditions. */

@@ -33,12 +33,12 @@ export function eventsOf(situation: ConditionInput, next: BrokerClusterStatus): 
       say('Normal', what, where + change.reason);
     } else if (former !== undefined && former.desired !== pool.desired) {
       const what = pool.desired > former.desired ? 'ScalingUp' : 'ScalingDown';
-      say('Normal', what, `${where}${former.desired} → ${pool.desired}: as the spec says`);
+      say('Normal', what, `${where}${former.desired} → ${pool.desired}: set in the spec`);
     }
     if (pool.drain !== undefined && former?.drain?.uid !== pool.drain.uid) {
-      say('Normal', 'Draining', `${pool.drain.pod} is told to hand over what it has`);
+      say('Normal', 'Draining', `draining ${pool.drain.pod}`);
     }
-    for (const { name } of pool.keep) say('Normal', 'DrainCancelled', `${name} may stay after all`);
+    for (const { name } of pool.keep) say('Normal', 'DrainCancelled', `${name} is needed again`);
     for (const { pod, reason } of pool.remove) say('Normal', 'Removing', `${pod.name}: ${reason}`);
     if (pool.step?.step === 'remove' && pool.remove.length === 0)
       say('Normal', 'Removing', where + pool.step.reason);
@@ -51,7 +51,7 @@ export function eventsOf(situation: ConditionInput, next: BrokerClusterStatus): 
     // Each lost pod has its own Event.
     if (type === 'Degraded' && status === 'True' && reason !== POD_LOST) say('Warning', reason, message);
     if (type === 'Degraded' && status === 'False' && former?.status === 'True')
-      say('Normal', 'Recovered', 'what was wrong is right again');
+      say('Normal', 'Recovered', 'the cluster is no longer degraded');
     if ((type === 'CapacityStale' || type === 'ShardHot') && status === 'True') say('Warning', type, message);
     if (type === 'Available' && status === 'True') say('Normal', 'Available', message);
     if (type === 'Available' && status === 'False' && former?.status === 'True')
@@ -70,7 +70,7 @@ function lossEvents({ cluster, health }: ConditionInput): readonly PlannedEvent[
 }
 
 function causeOf({ pod }: LostPod): string {
-  if (pod?.nodeLostSince !== undefined) return `node ${pod.node ?? ''} does not answer`;
+  if (pod?.nodeLostSince !== undefined) return `node ${pod.node ?? ''} is unreachable`;
   if (pod === undefined || pod.deleting) return 'the pod was deleted or evicted';
   return pod.trouble?.reason ?? 'the pod is not ready';
 }

@@ -146,7 +146,7 @@ test('nothing is made while there are objects of a deleted cluster of the same n
     expect(status.conditions?.find(({ type }) => type === 'Progressing')).toMatchObject({
       status: 'True',
       reason: 'FormerLeaving',
-      message: `${former.kind} ${former.metadata.name} belongs to a BrokerCluster of the same name that was deleted, and has to go first`,
+      message: `${former.kind} ${former.metadata.name} belongs to a deleted BrokerCluster of the same name, and must be removed first`,
     });
   }
   expect((await seen(of('cluster-uid', set), of('cluster-uid', internal))).create).toHaveLength(3);
@@ -183,7 +183,7 @@ test.each([
 
     const { sets, message } = await madeWith(servers);
     expect(sets).toBe(0);
-    expect(message).toContain(`make it anew with nats.managed.servers: ${former}`);
+    expect(message).toContain(`recreate it with nats.managed.servers: ${former}`);
     expect((await madeWith(former)).sets).toBe(2);
     expect((await madeWith(servers, [])).sets).toBe(2);
   },
@@ -194,6 +194,6 @@ test('a key of a Secret that has become empty is missing, so no broker starts wi
   const spec = { auth: { tokens: { secretName: 'ours' } } };
   const { snapshot } = await observe([tokens], spec);
   expect(plan(snapshot).status.conditions?.find(({ type }) => type === 'Degraded')?.message).toContain(
-    'spec.auth.tokens.secretName: the Secret ours has nothing in the key tokens; it has other',
+    'spec.auth.tokens.secretName: Secret ours has no value for the key tokens; its keys: other',
   );
 });

@@ -3,7 +3,7 @@ import { SeededRandom } from '../../support/random.ts';
 import { World } from './world.ts';
 
 test.each([15, 51, 73, 131, 226])(
-  'whatever happens to a cluster, no promise is broken, and it ends as the spec says when that is over (%i)',
+  'random faults violate no invariant, and the cluster then converges to its spec (seed %i)',
   (seed) => {
     const [world, random] = [new World(seed), new SeededRandom(seed + 1000)];
     for (let turn = 0; turn < 150; turn++) {

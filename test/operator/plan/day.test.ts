@@ -8,7 +8,7 @@ const TARGET = spec.autoscaling.targets.tasksPerSecond;
 const day = replay(officeDay(), spec.autoscaling, POOL);
 const changes = day.filter(({ replicas }, at) => at > 0 && replicas !== day[at - 1]!.replicas);
 
-describe('through the day that docs/scaling.svg shows', () => {
+describe('during the simulated day of docs/scaling.svg', () => {
   test('the busiest broker is seldom above its target, and never for long', () => {
     const above = day.map(({ busiest }) => busiest > TARGET * 1.1);
     let longest = 0;
@@ -18,13 +18,13 @@ describe('through the day that docs/scaling.svg shows', () => {
     expect(above.filter(Boolean).length / above.length).toBeLessThan(0.02);
   });
 
-  test('brokers come and go with the load, and do not flap', () => {
+  test('the replica count follows the load without flapping', () => {
     expect(new Set(day.map(({ replicas }) => replicas)).size).toBeGreaterThan(3);
     expect(changes.length).toBeLessThan(60);
     expect(day.at(-1)!.replicas).toBe(POOL.minReplicas);
   });
 
-  test('each goes alone, a minute at least after the one before, and after five minutes without need', () => {
+  test('scale-downs are at least a minute apart, and at least five minutes after a scale-up', () => {
     const downs = changes.filter(({ minute, replicas }) => {
       const before = day[day.findIndex((each) => each.minute === minute) - 1]!;
       return replicas < before.replicas;
@@ -40,7 +40,7 @@ describe('through the day that docs/scaling.svg shows', () => {
     }
   });
 
-  test('none goes while brokers do not answer', () => {
+  test('the replica count is constant while brokers do not report', () => {
     const blind = day.filter(({ told }) => !told);
     expect(new Set(blind.map(({ replicas }) => replicas)).size).toBe(1);
   });

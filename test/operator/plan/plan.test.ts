@@ -36,7 +36,7 @@ const named = ({ apply }: Plan, kind: string, name?: string): Child => {
   const found = apply.find(
     (object) => object.kind === kind && (name === undefined || object.metadata.name === name),
   );
-  if (found === undefined) throw new Error(`there is no ${kind} ${name ?? ''}`);
+  if (found === undefined) throw new Error(`the plan has no ${kind} ${name ?? ''}`);
   return found;
 };
 
@@ -51,7 +51,7 @@ const templateOf = (set: Child): Template => (set.spec as { template: Template }
 const revisionOf = (planned: Plan, set = 'hub-default'): string =>
   templateOf(named(planned, 'StatefulSet', set)).metadata.annotations['agenthub.io/revision']!;
 
-test('the Secrets that the handbook reads to move a cluster have these names and keys', () => {
+test('the generated Secrets have the names and keys that the docs use to move a cluster', () => {
   const made = generatedSecrets(cluster(), { token: () => '', natsSeed: () => '' }).flatMap((secret) =>
     Object.keys({ ...(secret['data'] as object), ...(secret['stringData'] as object) }).map(
       (key) => `${secret.metadata.name} ${key}`,
@@ -66,7 +66,7 @@ test('the Secrets that the handbook reads to move a cluster have these names and
 test.each([
   [[3], 'shard 3 alone gets more than 50,000 tasks/s'],
   [[0, 3, 4], 'shards 0, 3 and 4 each get more than 50,000 tasks/s'],
-])('shards %j that are too much for a broker are told of', (hot, message) => {
+])('ShardHot names the hot shards %j', (hot, message) => {
   const shards = hot.map((number) => shard(number, 60_000));
   const pods = { default: [pod(0, { answers: answers('a', { shards }) })] };
   const { conditions } = plan(snapshot({}, { pods })).status;
@@ -92,30 +92,33 @@ test.each([
   [10, 2000],
   [60, 6000],
   [86_400, 15_000],
-])('a cluster whose pods find no node for %i s is looked at again after %i ms', (seconds, againMs) => {
-  const since = {
-    lastTransitionTime: formatTime(START - seconds * 1000),
-    reason: 'Unschedulable',
-    message: '',
-  };
-  const status = { conditions: [{ type: 'Ready', status: 'False', ...since }] };
-  const trouble = { reason: 'Unschedulable', message: '0/3 nodes are available' };
-  const pods = [0, 1, 2].map((ordinal) =>
-    pod(ordinal, { ready: false, running: false, answers: {}, trouble }),
-  );
-  const differs = { cluster: cluster({}, { status }), pods: { default: pods }, natsPods: pods };
-  expect(plan(snapshot({}, differs)).againMs).toBe(againMs);
-});
+])(
+  'a cluster whose pods have been unschedulable for %i s is reconciled again after %i ms',
+  (seconds, againMs) => {
+    const since = {
+      lastTransitionTime: formatTime(START - seconds * 1000),
+      reason: 'Unschedulable',
+      message: '',
+    };
+    const status = { conditions: [{ type: 'Ready', status: 'False', ...since }] };
+    const trouble = { reason: 'Unschedulable', message: '0/3 nodes are available' };
+    const pods = [0, 1, 2].map((ordinal) =>
+      pod(ordinal, { ready: false, running: false, answers: {}, trouble }),
+    );
+    const differs = { cluster: cluster({}, { status }), pods: { default: pods }, natsPods: pods };
+    expect(plan(snapshot({}, differs)).againMs).toBe(againMs);
+  },
+);
 
-test('an update that waits for a Secret does not say that somebody has paused it', () => {
+test('an update that waits for a Secret is not reported as paused by the user', () => {
   const pods = { default: [0, 1, 2].map((ordinal) => pod(ordinal, { revision: 'old' })) };
   const { conditions } = plan(snapshot({ auth: { tokens: { secretName: 'none' } } }, { pods })).status;
   expect(conditions?.find(({ type }) => type === 'Progressing')?.message).toBe(
-    'the update waits for Secrets that pods need, 3 pods of 3 still to be replaced',
+    'the update waits for required Secrets, 3 pods of 3 still to be replaced',
   );
 });
 
-test('while pods are to be deleted by hand for an update, the phase is not Ready, as the condition is not', () => {
+test('neither the phase nor the condition is Ready while an OnDelete update waits for the user', () => {
   const pods = { default: [0, 1, 2].map((ordinal) => pod(ordinal, { revision: 'old' })) };
   const external = { nats: { external: { servers: ['nats:4222'] } } };
   const spec = { ...external, update: { strategy: 'OnDelete' } };
@@ -125,7 +128,7 @@ test('while pods are to be deleted by hand for an update, the phase is not Ready
   expect(status.phase).toBe('Paused');
 });
 
-test('a broker that never answers is told of without autoscaling, too', () => {
+test('an unresponsive broker is reported as CapacityStale even without autoscaling', () => {
   const failure = 'GET /capacity: no answer within 3 s';
   const pods = { default: [pod(0, { answers: { failure } }), pod(1), pod(2)] };
   const { conditions } = plan(snapshot({ autoscaling: { mode: 'Manual' } }, { pods })).status;
@@ -134,58 +137,58 @@ test('a broker that never answers is told of without autoscaling, too', () => {
   expect(stale?.message).toContain('spec.networkPolicy.http');
 });
 
-test('brokers on nodes that are gone start elsewhere after a minute, unless it looks as if all nodes were', () => {
+test('brokers on lost nodes are force-deleted after a minute, unless most pods seem lost', () => {
   const lost = { ready: false, nodeLostSince: START - 61_000 };
   const removed = (natsPods: readonly PodView[], ...brokers: PodView[]) =>
     plan(snapshot({}, { pods: { default: brokers }, natsPods })).removePods.map(({ pod, force }) => [
       pod.name,
       force,
     ]);
-  // Also the only one.
+  // Even if it is the only broker.
   expect(removed([pod(0), pod(1, lost), pod(2)], pod(0, lost))).toEqual([['hub-default-0', true]]);
   expect(removed([pod(0, lost)], pod(0, lost))).toEqual([]);
   expect(removed([pod(0, lost)], pod(0, { ...lost, deleting: true }))).toEqual([['hub-default-0', true]]);
 });
 
-describe('a pod that does not become ready, without a reason that Kubernetes tells', () => {
+describe('a pod that stays unready without a reason from Kubernetes', () => {
   const waiting = { ready: false, running: false, answers: {} };
   const degraded = (pods: readonly PodView[], natsPods: readonly PodView[] = []) =>
     plan(snapshot({}, { pods: { default: pods }, natsPods })).status.conditions?.find(
       ({ type }) => type === 'Degraded',
     );
 
-  test('is told of after a while', () => {
+  test('is reported after the progress deadline', () => {
     const young = pod(1, { ...waiting, createdAt: START - 60_000, since: START - 60_000 });
     expect(degraded([pod(0), young, pod(2)])).toMatchObject({ status: 'False' });
     expect(degraded([pod(0), pod(1, waiting), pod(2)])).toMatchObject({
       reason: 'NotReady',
       message:
-        'hub-default-1 does not work, NotReady: not ready within 300 s; see kubectl describe pod and kubectl logs',
+        'hub-default-1 is failing, NotReady: not ready within 300 s; see kubectl describe pod and kubectl logs',
     });
-    // It takes as long as its workers need.
+    // A terminating pod may take as long as its workers need.
     expect(degraded([pod(0), pod(1, { ...waiting, deleting: true }), pod(2)])).toMatchObject({
       status: 'False',
     });
   });
 
-  test('is a NATS server on a node that is gone: it stays there with its volume until somebody decides', () => {
+  test('is reported as NodeLost if it is a NATS server on a lost node', () => {
     const lost = pod(0, { ...waiting, name: 'hub-nats-0', deleting: true, nodeLostSince: START - 61_000 });
     expect(degraded([], [lost])).toMatchObject({
       reason: 'NodeLost',
       message: expect.stringContaining(
-        'node-1 does not answer; bring the node back, or, if it is gone for good',
+        'node-1 is unreachable; restore the node or, if it is permanently lost',
       ),
     });
   });
 });
 
-test('what is said about a volume that is not made can be done', () => {
+test('the remedy for an unbound volume claim does not suggest changing an immutable field', () => {
   const message = 'pod has unbound immediate PersistentVolumeClaims';
   const waiting = pod(0, { ready: false, running: false, trouble: { reason: 'Unschedulable', message } });
   const { conditions } = plan(snapshot({}, { natsPods: [waiting] })).status;
   const said = conditions?.find(({ type }) => type === 'Degraded')?.message;
-  expect(said).toContain('make the storage class that it names, or a default one');
-  // Nobody can change it.
+  expect(said).toContain('create the storage class that it names, or a default one');
+  // This field is immutable.
   expect(said).not.toContain('storageClassName');
 });
 
@@ -193,7 +196,7 @@ describe('a new cluster', () => {
   const planned = plan(snapshot());
   const first = plan({ ...snapshot(), secrets: {}, natsKeys: undefined });
 
-  test('gets its Secrets before pods are made of them', () => {
+  test('gets its Secrets before its StatefulSets', () => {
     expect(first.create.map(({ kind, metadata }) => `${kind} ${metadata.name}`)).toEqual([
       'Secret hub-internal',
       'Secret hub-nats-credentials',
@@ -204,7 +207,7 @@ describe('a new cluster', () => {
     expect(first.againMs).toBe(0);
   });
 
-  test('gets all its objects, what others need first', () => {
+  test('gets all its objects, dependencies first', () => {
     expect(
       planned.apply.map(({ kind, metadata }) => `${kind} ${metadata.name.replace(/-[a-z0-9]{10}$/, '-#')}`),
     ).toEqual([
@@ -224,7 +227,7 @@ describe('a new cluster', () => {
     ]);
   });
 
-  test('owns every one of them, so that they go with it', () => {
+  test('owns all its objects, so that they are garbage-collected with it', () => {
     for (const { metadata } of [...planned.apply, ...first.create]) {
       expect(metadata.ownerReferences).toEqual([
         expect.objectContaining({ kind: 'BrokerCluster', name: 'hub', uid: 'cluster-uid', controller: true }),
@@ -233,7 +236,7 @@ describe('a new cluster', () => {
     }
   });
 
-  test('says what is going on', () => {
+  test('reports its phase and conditions', () => {
     expect(planned.status).toMatchObject({
       phase: 'Creating',
       ready: '0/3',
@@ -254,7 +257,7 @@ describe('a new cluster', () => {
     });
   });
 
-  test('has pods that the restricted Pod Security Standard lets in', () => {
+  test('has pods that meet the restricted Pod Security Standard', () => {
     for (const set of ['hub-default', 'hub-nats']) {
       const { spec } = templateOf(named(planned, 'StatefulSet', set));
       expect(spec).toMatchObject({
@@ -277,7 +280,7 @@ describe('a new cluster', () => {
     }
   });
 
-  test('makes tokens that nobody can guess, once', () => {
+  test('generates its tokens and seeds only once', () => {
     const [internal, credentials, system, agent] = first.create;
     expect(internal).toHaveProperty('stringData', { 'admin-token': 'token-1-of-16-letters' });
     const seed = Buffer.from('SU-2').toString('base64');
@@ -285,7 +288,7 @@ describe('a new cluster', () => {
     expect(system).toHaveProperty('stringData', { seed: 'SU-3' });
     expect(agent).toHaveProperty('stringData', { token: 'token-4-of-16-letters' });
     expect(plan(snapshot()).create).toEqual([]);
-    // Also if what is in them can't be used: that is for a person to decide.
+    // Unusable Secrets are not regenerated either: the user must decide.
     const broken = plan(snapshot({}, { natsKeys: undefined }));
     expect(broken.create).toEqual([]);
     expect(broken.apply.filter(({ kind }) => kind === 'StatefulSet')).toEqual([]);
@@ -295,7 +298,7 @@ describe('a new cluster', () => {
   });
 });
 
-test('nothing that is in files is a reason to replace brokers: they read them anew', () => {
+test('a change of a mounted Secret replaces no brokers, because they reload the files', () => {
   const key = (secretName: string) => ({ secretName });
   const spec = {
     auth: {
@@ -364,7 +367,7 @@ describe('the configuration of a broker', () => {
   );
 
   test.each<[string, object, object?]>([
-    ['by itself', {}],
+    ['with defaults', {}],
     [
       'with tokens and certificates',
       {
@@ -372,9 +375,9 @@ describe('the configuration of a broker', () => {
         tls: { secretName: 'tls', clientCa: key('ca') },
       },
     ],
-    ['open to all', { auth: { anonymous: true } }],
+    ['with anonymous access', { auth: { anonymous: true } }],
     [
-      'for who shows something that others vouch for',
+      'with JWTs, service accounts and client certificates',
       {
         auth: {
           jwt: { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys', ca: key('ca') },
@@ -385,7 +388,7 @@ describe('the configuration of a broker', () => {
       },
     ],
     [
-      'with keys of an issuer in a Secret',
+      'with a JWKS in a Secret',
       { auth: { jwt: { issuer: 'i', audience: ['a', 'b'], jwks: key('p'), groupsClaim: 'roles' } } },
     ],
     [
@@ -404,26 +407,26 @@ describe('the configuration of a broker', () => {
       },
     ],
     [
-      'with encrypted NATS servers of its own',
+      'with managed NATS over TLS',
       { nats: { managed: { tls: { secretName: 'hub-tls' } } } },
       { nats: { tls: true, caFile: '/etc/agenthub/nats/ca.crt', replicas: 3 } },
     ],
-    ['with other NATS servers', nats({ credentials: key('n'), tls: { ca: key('ca'), certificate: 'c' } })],
+    ['with external NATS', nats({ credentials: key('n'), tls: { ca: key('ca'), certificate: 'c' } })],
     [
-      'with NATS servers that expect TLS at once',
+      'with external NATS that starts with the TLS handshake',
       nats({ tls: { handshakeFirst: true } }),
       { nats: { tls: true, tlsFirst: true } },
     ],
-    ['with a user of other NATS servers', nats({ userPassword: 'n', streamPrefix: 'mine' })],
+    ['with a user and password for external NATS', nats({ userPassword: 'n', streamPrefix: 'mine' })],
     [
-      'with wishes',
+      'with user settings',
       {
         config: { limits: { taskBytes: '1MiB' }, log: { level: 'debug' } },
         shards: 64,
         durability: { sync: 'always' },
       },
     ],
-  ])('%s is one that the broker reads', (_, spec, said = {}) => {
+  ])('%s is accepted by the broker', (_, spec, said = {}) => {
     const planned = plan(snapshot(spec, { secrets: present, issuer: 'https://kubernetes.default.svc' }));
     const set = templateOf(named(planned, 'StatefulSet', 'hub-default'));
     const map = planned.apply.find(
@@ -456,7 +459,7 @@ describe('the configuration of a broker', () => {
     }
   });
 
-  test('on NATS servers that clusters share names streams that no other cluster has', () => {
+  test('has a unique stream prefix on shared NATS servers', () => {
     const prefix = (namespace: string, name: string): unknown => {
       const made = cluster(nats({}));
       const metadata = { ...made.metadata, namespace, name };
@@ -477,7 +480,7 @@ describe('the configuration of a broker', () => {
     return parse(map.data['agenthub.yaml']!);
   };
 
-  test('listens where it can be reached, also if pods have only IPv6', () => {
+  test('listens on all addresses, including on IPv6-only pods', () => {
     for (const [ipv6, host] of [
       [false, '0.0.0.0'],
       [true, '::'],
@@ -485,11 +488,11 @@ describe('the configuration of a broker', () => {
       expect(documentOf(plan(snapshot({}, { ipv6 })))).toMatchObject({ grpc: { host }, http: { host } });
   });
 
-  test('takes as many rules as pools that are added later may have', () => {
+  test('has an HTTP body limit large enough for placement rules', () => {
     expect(documentOf(plan(snapshot()))).toMatchObject({ http: { maxBodyBytes: '1MiB' } });
   });
 
-  test('has what the operator needs over what was wished', () => {
+  test("prefers the operator's settings to spec.config", () => {
     const config = { grpc: { port: 1, keepaliveMs: '1m' }, metrics: { public: false } };
     expect(documentOf(plan(snapshot({ config })))).toMatchObject({
       grpc: { port: 50_051, keepaliveMs: '1m' },
@@ -501,14 +504,14 @@ describe('the configuration of a broker', () => {
     [10, '5s'],
     [17, '12s'],
     [90, '15s'],
-  ])('lets it stop within the %i s that its pod has', (terminationGracePeriodSeconds, deadlineMs) => {
+  ])('has a stop deadline within a grace period of %i s', (terminationGracePeriodSeconds, deadlineMs) => {
     const planned = plan(snapshot({ drain: { terminationGracePeriodSeconds } }));
     expect(documentOf(planned)).toMatchObject({ stop: { deadlineMs } });
   });
 });
 
-describe('what is replaced and what is not', () => {
-  test('a newer operator replaces nobody: what it makes of a spec has the revision that it ever had', () => {
+describe('pod replacement', () => {
+  test('an operator upgrade replaces no pods, because the revision of a spec never changes', () => {
     const full = {
       auth: { serviceAccounts: { issuer: 'kubernetes' } },
       config: { limits: { batchTasks: 5000 } },
@@ -520,11 +523,11 @@ describe('what is replaced and what is not', () => {
       const planned = plan(snapshot(spec, { secrets }));
       return [revisionOf(planned), revisionOf(planned, 'hub-nats')];
     });
-    // A new field of the spec must be left out of them while it has its default.
+    // A new field of the spec must be left out of the revisions while it has its default.
     expect(revisions.join(' ')).toBe('xmf3ayfnd5 qruaeclvql 9trzkghgms f8086nu51l');
   });
 
-  test('another version of the operator, with other images, replaces nobody', () => {
+  test('an operator with different default images replaces no pods', () => {
     const first = plan(snapshot());
     const children = first.apply.map((object) => ({ ...object }));
     const later = plan(snapshot({}, { children, defaultImages: { broker: 'agenthub:2', nats: 'nats:3' } }));
@@ -535,7 +538,7 @@ describe('what is replaced and what is not', () => {
     });
   });
 
-  test('a new pool has the image of the others, whatever that of the operator is by now', () => {
+  test("a new pool gets the image of the existing pools, not the operator's default", () => {
     const children = plan(snapshot()).apply;
     const second = { name: 'ocr', rules: [{ taskTypes: 'ocr-*' }] };
     const defaultImages = { broker: 'agenthub:2', nats: 'nats:3' };
@@ -545,7 +548,7 @@ describe('what is replaced and what is not', () => {
     });
   });
 
-  test('a webhook of somebody else that adds digests to images replaces nobody', () => {
+  test('a webhook that adds digests to images replaces no pods', () => {
     const first = plan(snapshot());
     const text = JSON.stringify(first.apply).replaceAll(/"image":"([^"]+)"/g, '"image":"$1@sha256:0"');
     const later = plan(snapshot({}, { children: JSON.parse(text) as Child[] }));
@@ -558,8 +561,8 @@ describe('what is replaced and what is not', () => {
     ['configuration', { config: { limits: { taskBytes: '1MiB' } } }],
     ['resources', { pools: [{ name: 'default', resources: { requests: { cpu: '2' } } }] }],
     ['pod template', { podTemplate: { spec: { hostAliases: [] } } }],
-    ['Secret to use', { auth: { tokens: { secretName: 't' } } }],
-  ])('another %s replaces all', (_, spec) => {
+    ['Secret reference', { auth: { tokens: { secretName: 't' } } }],
+  ])('a change of the %s replaces all brokers', (_, spec) => {
     const secrets = { t: { keys: ['tokens'], fingerprint: '1' } };
     expect(revisionOf(plan(snapshot(spec, { secrets })))).not.toBe(revisionOf(plan(snapshot())));
   });
@@ -567,27 +570,27 @@ describe('what is replaced and what is not', () => {
   test.each<[string, object]>([
     ['number of brokers', { replicas: 5 }],
     ['bounds', { pools: [{ name: 'default', maxReplicas: 5 }] }],
-    ['target', { autoscaling: { targets: { agents: 5 } } }],
-    ['deadline for drains', { drain: { deadlineSeconds: 5 } }],
+    ['autoscaling target', { autoscaling: { targets: { agents: 5 } } }],
+    ['drain deadline', { drain: { deadlineSeconds: 5 } }],
     ['port of the Service', { service: { port: 443 } }],
-  ])('another %s replaces nobody', (_, spec) => {
+  ])('a change of the %s replaces no brokers', (_, spec) => {
     expect(revisionOf(plan(snapshot(spec)))).toBe(revisionOf(plan(snapshot())));
   });
 
-  test('a token that no broker reads replaces nobody when it is deleted', () => {
+  test('deleting an unused agent token replaces no brokers', () => {
     const spec = { auth: { anonymous: true } };
     const without = { ...madeSecrets() };
     delete (without as Record<string, unknown>)['hub-agent-token'];
     expect(revisionOf(plan({ ...snapshot(spec), secrets: without }))).toBe(revisionOf(plan(snapshot(spec))));
   });
 
-  test('another token of those that are variables of pods replaces all', () => {
+  test('changing a token in an environment variable replaces all brokers', () => {
     const secret = (fingerprint: string) => ({ 'hub-agent-token': { keys: ['token'], fingerprint } });
     const [one, other] = ['1', '2'].map((each) => revisionOf(plan(snapshot({}, { secrets: secret(each) }))));
     expect(one).not.toBe(other);
   });
 
-  test('brokers that were started with another admin token are replaced, though they take no orders', () => {
+  test('brokers that reject the admin token are replaced without a drain', () => {
     const secrets = { 'hub-internal': { keys: ['admin-token'], fingerprint: 'other' } };
     const children = plan(snapshot({}, { secrets })).apply;
     const brokers = [0, 1, 2].map((ordinal) => pod(ordinal, { answers: { deaf: true } }));
@@ -595,7 +598,7 @@ describe('what is replaced and what is not', () => {
     expect([evacuate, removePods.map(({ pod }) => pod.name)]).toEqual([[], ['hub-default-2']]);
   });
 
-  test('another certificate of the managed NATS servers replaces them, and no broker', () => {
+  test('a renewed certificate of managed NATS replaces the servers, but no brokers', () => {
     const renewed = (fingerprint: string): Plan => {
       const keys = ['tls.crt', 'tls.key', 'ca.crt'];
       return plan(
@@ -610,7 +613,7 @@ describe('what is replaced and what is not', () => {
     expect(revisionOf(one)).toBe(revisionOf(other));
   });
 
-  test('nobody, while the API server refuses to change what pods are made from', () => {
+  test('no pod is replaced while the API server rejects the new pod template', () => {
     const former = plan(snapshot());
     const changed = { config: { log: { level: 'debug' } }, durability: { sync: 'always' } };
     const running = [0, 1, 2].map((ordinal) => pod(ordinal, { revision: revisionOf(former) }));
@@ -622,22 +625,22 @@ describe('what is replaced and what is not', () => {
     expect(look(refused.apply).removePods).toHaveLength(1);
   });
 
-  test('a restart that is asked for replaces all', () => {
+  test('the restart annotation replaces all brokers', () => {
     const restarted = cluster({}, { annotations: { 'agenthub.io/restart': 'today' } });
     expect(revisionOf(plan(snapshot({}, { cluster: restarted })))).not.toBe(revisionOf(plan(snapshot())));
   });
 });
 
-describe('what a person has to put right', () => {
+describe('problems that the user must fix', () => {
   const degraded = (planned: Plan) => planned.status.conditions!.find(({ type }) => type === 'Degraded');
 
-  test('a Secret that is not there: pods are left as they are, and it is said what to make', () => {
+  test('a missing Secret leaves the pods unchanged, and is reported with its remedy', () => {
     const planned = plan(snapshot({ tls: { secretName: 'cert' } }));
     expect(degraded(planned)).toMatchObject({
       status: 'True',
       reason: 'SecretNotFound',
       message:
-        'spec.tls.secretName: there is no Secret cert in namespace agents; make it, with the key tls.crt and tls.key',
+        'spec.tls.secretName: Secret cert not found in namespace agents; create it with the key tls.crt and tls.key',
     });
     expect(
       planned.apply.some(({ metadata, kind }) => kind === 'StatefulSet' && metadata.name === 'hub-default'),
@@ -647,21 +650,22 @@ describe('what a person has to put right', () => {
     );
   });
 
-  test('a Secret without the key', () => {
+  test('a missing key in a Secret is reported with the existing keys', () => {
     const secrets = { cert: { keys: ['tls.crt', 'key.pem'], fingerprint: '' } };
     expect(degraded(plan(snapshot({ tls: { secretName: 'cert' } }, { secrets })))).toMatchObject({
       reason: 'SecretKeyNotFound',
-      message: 'spec.tls.secretName: the Secret cert has nothing in the key tls.key; it has tls.crt, key.pem',
+      message:
+        'spec.tls.secretName: Secret cert has no value for the key tls.key; its keys: tls.crt, key.pem',
     });
   });
 
-  describe('a certificate of cert-manager', () => {
+  describe('a cert-manager certificate', () => {
     const spec = {
       tls: { issuerRef: { name: 'house', kind: 'ClusterIssuer' }, dnsNames: ['hub.example.org'] },
     };
     const kinds = { serviceMonitor: false, prometheusRule: false, certificate: false };
 
-    test('that is not installed: it is said what to do', () => {
+    test('is reported with a remedy if cert-manager is not installed', () => {
       const planned = plan(snapshot(spec, { kinds }));
       expect(degraded(planned)).toMatchObject({
         reason: 'CertManagerNotFound',
@@ -670,7 +674,7 @@ describe('what a person has to put right', () => {
       expect(planned.apply.some(({ kind }) => kind === 'Certificate')).toBe(false);
     });
 
-    test('that is not issued yet: it is asked for, and pods wait', () => {
+    test('is requested, and pods wait until it is issued', () => {
       const planned = plan(snapshot(spec));
       expect(named(planned, 'Certificate', 'hub-tls').spec).toMatchObject({
         secretName: 'hub-tls',
@@ -686,7 +690,7 @@ describe('what a person has to put right', () => {
       expect(degraded(plan(snapshot(spec, { children: [refused] })))?.message).toContain('(no such issuer)');
     });
 
-    test('that is issued: brokers use it', () => {
+    test('is mounted by the brokers once it is issued', () => {
       const secrets = { 'hub-tls': { keys: ['ca.crt', 'tls.crt', 'tls.key'], fingerprint: '1' } };
       const planned = plan(snapshot(spec, { secrets }));
       expect(degraded(planned)).toMatchObject({ status: 'False' });
@@ -697,31 +701,31 @@ describe('what a person has to put right', () => {
     });
   });
 
-  test('who signs the tokens of service accounts, if the API server does not say', () => {
+  test('an undiscoverable service account issuer is reported until the spec sets one', () => {
     const spec = { auth: { serviceAccounts: {} } };
     expect(degraded(plan(snapshot(spec)))).toMatchObject({ reason: 'IssuerUnknown' });
     expect(degraded(plan(snapshot(spec, { issuer: 'https://api' })))).toMatchObject({ status: 'False' });
     const said = plan(snapshot({ auth: { serviceAccounts: { issuer: 'https://api' } } }));
     expect(degraded(said)).toMatchObject({ status: 'False' });
-    // Only then brokers have a token, and it is good for nothing but to ask for keys.
+    // Only with this feature do brokers get a token, which can only fetch the signing keys.
     const sources = (planned: Plan) =>
       JSON.stringify(templateOf(named(planned, 'StatefulSet', 'hub-default')).spec['volumes']);
     expect(sources(said)).toContain('serviceAccountToken');
     expect(sources(plan(snapshot()))).not.toContain('serviceAccountToken');
   });
 
-  test('what several brokers have in common: it is said once, with the names of all', () => {
+  test('a problem of several brokers is reported once, with all their names', () => {
     const trouble = { reason: 'CrashLoopBackOff', message: 'exit code 6 (Error): no' };
     const broken = (ordinal: number): PodView => pod(ordinal, { ready: false, trouble });
     const planned = plan(snapshot({}, { pods: { default: [broken(2), broken(0), broken(1)] } }));
     expect(degraded(planned)).toMatchObject({
       message:
-        'hub-default-0, hub-default-1 and hub-default-2 do not work, CrashLoopBackOff: exit code 6 (Error): no; ' +
+        'hub-default-0, hub-default-1 and hub-default-2 are failing, CrashLoopBackOff: exit code 6 (Error): no; ' +
         'see kubectl logs --previous of that pod',
     });
   });
 
-  test('a number of brokers that kubectl scale asks for and autoscaling does not choose', () => {
+  test('a replica count from kubectl scale that autoscaling ignores is reported', () => {
     const says = (spec: object): string | undefined =>
       plan(snapshot(spec, { pods: { default: [pod(0), pod(1), pod(2)] } })).status.conditions?.find(
         ({ type }) => type === 'ScalingActive',
@@ -731,7 +735,7 @@ describe('what a person has to put right', () => {
     expect(says({ replicas: 5, pools })).toContain('or autoscaling.mode to Manual');
   });
 
-  test('another autoscaler on a cluster that scales itself', () => {
+  test('a HorizontalPodAutoscaler that conflicts with autoscaling is reported', () => {
     const planned = plan(
       snapshot({}, { foreignAutoscalers: ['hub-hpa'], pods: { default: [pod(0), pod(1), pod(2)] } }),
     );
@@ -745,8 +749,8 @@ describe('what a person has to put right', () => {
   });
 });
 
-describe('what is not needed any more', () => {
-  test('goes, if it is ours and nobody uses it', () => {
+describe('an obsolete object', () => {
+  test('is deleted if the cluster owns it and no pod uses it', () => {
     const first = plan(snapshot({ config: { log: { level: 'debug' } } }));
     const old = first.apply.filter(({ kind }) => kind === 'ConfigMap' || kind === 'NetworkPolicy');
     const foreign = {
@@ -769,7 +773,7 @@ describe('what is not needed any more', () => {
   });
 });
 
-describe('is kept', () => {
+describe('pruning', () => {
   const made = plan(snapshot()).apply;
   const removed = (spec: object, differs: Partial<Snapshot>): string[] =>
     plan({ ...snapshot(spec, { children: made, ...differs }), ...differs }).removeObjects.map(
@@ -779,17 +783,17 @@ describe('is kept', () => {
   test.each([
     ['deleted', {}],
     ['damaged', madeSecrets()],
-  ])('what NATS consists of, though the Secret with its keys was %s', (_, secrets) => {
+  ])('keeps the NATS objects even if the Secret with their keys is %s', (_, secrets) => {
     expect(removed({}, { secrets, natsKeys: undefined })).toEqual([]);
   });
 
-  test('the configuration that the next pods need, while there are none and no other ones may be made', () => {
+  test("keeps the ConfigMap of a pod template that can't be updated yet, even without pods", () => {
     expect(
       removed({ config: { log: { level: 'debug' } }, auth: { tokens: { secretName: 'none' } } }, {}),
     ).toEqual([]);
   });
 
-  test('all of a pool that was taken out of the spec, until it is empty', () => {
+  test('keeps all objects of a removed pool until it is empty', () => {
     const second = { name: 'ocr', rules: [{ taskTypes: 'ocr-*' }] };
     const children = plan(snapshot({ pools: [{ name: 'default' }, second] })).apply;
     const ocr = children.filter(({ metadata }) => metadata.name.startsWith('hub-ocr'));
@@ -806,14 +810,14 @@ describe('the managed NATS servers', () => {
     );
     return (map as unknown as { data: Record<string, string> }).data['nats.conf']!;
   };
-  /** What a limit is set to: of the account, and of each server. */
+  /** The value of a limit for the account, and for each server. */
   const limits = (text: string, name: string): (number | undefined)[] =>
     [`${name}`, `${name}_store`].map((key) => {
       const found = new RegExp(`\\b${key}: (\\d+)`).exec(text)?.[1];
       return found === undefined ? undefined : Number(found);
     });
 
-  test('fill more of their volumes when all of those have grown, not when the spec says so', () => {
+  test('raise their storage limit only when all volumes have been expanded', () => {
     const GIB = 2 ** 30;
     const larger = { nats: { managed: { volume: { size: '20Gi' } } } };
     const children = plan(snapshot()).apply;
@@ -831,14 +835,14 @@ describe('the managed NATS servers', () => {
     const grown = look([20, 20], [20, 20], [20, 21]);
     expect(grown.enlarge).toEqual([]);
     expect(revisionOf(grown, 'hub-nats')).not.toBe(former);
-    // Kubernetes refuses a StatefulSet that asks for other volumes than it did.
+    // The volumeClaimTemplates of a StatefulSet are immutable.
     expect(named(grown, 'StatefulSet', 'hub-nats').spec).toHaveProperty(
       'volumeClaimTemplates.0.spec.resources.requests.storage',
       '10Gi',
     );
   });
 
-  test('say goodbye to their clients for half a minute only if there are others to go to', () => {
+  test('use lame duck mode only if clients have other servers to move to', () => {
     const lifecycleOf = (servers: number): unknown => {
       const planned = plan(snapshot({ durability: { replicas: 1 }, nats: { managed: { servers } } }));
       return templateOf(named(planned, 'StatefulSet', 'hub-nats')).spec.containers[0]!['lifecycle'];
@@ -847,7 +851,7 @@ describe('the managed NATS servers', () => {
     expect(lifecycleOf(1)).toEqual({ preStop: { sleep: { seconds: 10 } } });
   });
 
-  test('are on different nodes if possible, as brokers are, also where nodes have no zone', () => {
+  test('prefer different nodes, as brokers do, even if nodes have no zone label', () => {
     const mine = {
       nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [] } },
     };
@@ -869,7 +873,7 @@ describe('the managed NATS servers', () => {
     }
   });
 
-  test('keep records in memory only as far as theirs goes, and brokers are told how far', () => {
+  test('derive the server and account limits of memory storage from their memory limit', () => {
     const resources = { limits: { memory: '1000M' } };
     const inMemory = configOf({ durability: { storage: 'memory' }, nats: { managed: { resources } } });
     expect(limits(inMemory, 'max_memory')).toEqual([1200e6, 400e6]);
@@ -877,7 +881,7 @@ describe('the managed NATS servers', () => {
   });
 });
 
-describe('policies let brokers call', () => {
+describe('egress policies', () => {
   const ways = (spec: object, name = 'hub-brokers'): Way[] =>
     (named(plan(snapshot(spec)), 'NetworkPolicy', name).spec as { egress: Way[] }).egress;
   interface Way {
@@ -892,7 +896,7 @@ describe('policies let brokers call', () => {
       );
   const external = (...servers: string[]) => ({ nats: { external: { servers } } });
 
-  test('names, each other and their NATS; and NATS names and itself', () => {
+  test('allow brokers to reach DNS, each other and NATS, and NATS to reach DNS and its peers', () => {
     const names = { ports: expect.arrayContaining([{ protocol: 'UDP', port: 53 }]) };
     const to = (component: string) => [
       {
@@ -907,23 +911,27 @@ describe('policies let brokers call', () => {
   });
 
   test.each<[string, object, readonly number[]]>([
-    ['other NATS servers', external('a:4333', 'nats://b:4444', '[::1]:4333', 'c'), [4222, 4333, 4444]],
+    ['external NATS servers', external('a:4333', 'nats://b:4444', '[::1]:4333', 'c'), [4222, 4333, 4444]],
     ['an issuer', { auth: { jwt: { issuer: 'a', jwksUrl: 'https://a/keys' } } }, [443]],
     ['an issuer without TLS', { auth: { jwt: { issuer: 'a', jwksUrl: 'http://a/keys' } } }, [80]],
-    ['an issuer at a port', { auth: { jwt: { issuer: 'a', jwksUrl: 'http://a:8000/keys' } } }, [8000]],
+    ['an issuer on a custom port', { auth: { jwt: { issuer: 'a', jwksUrl: 'http://a:8000/keys' } } }, [8000]],
     ['the API server, for its keys', { auth: { serviceAccounts: {} } }, [443, 6443, 8443]],
-    ['a collector of traces', { config: { tracing: { endpoint: 'otel.monitoring:4318' } } }, [4318]],
-    ['a collector at a URL', { config: { tracing: { endpoint: 'http://otel/v1/traces' } } }, [80]],
-  ])('%s', (_, spec, ports) => {
+    ['a trace collector', { config: { tracing: { endpoint: 'otel.monitoring:4318' } } }, [4318]],
+    [
+      'a trace collector given as a URL',
+      { config: { tracing: { endpoint: 'http://otel/v1/traces' } } },
+      [80],
+    ],
+  ])('allow brokers to reach %s', (_, spec, ports) => {
     expect(anywhere(spec)).toEqual([53, 5353, ...ports]);
   });
 
-  test('what the spec adds: all, if need be', () => {
+  test('include the rules of the spec, even one that allows everything', () => {
     expect(ways({ networkPolicy: { egress: [{}] } }).at(-1)).toEqual({});
   });
 });
 
-describe('a cluster is done', () => {
+describe('the Progressing condition', () => {
   const spec = {
     shards: 4,
     replicas: 2,
@@ -940,7 +948,7 @@ describe('a cluster is done', () => {
     plan(snapshot(spec, { children: made.apply, pods: { default: pods } }));
   const progressing = ({ status }: Plan) => status.conditions!.find(({ type }) => type === 'Progressing');
 
-  test('when each shard has one owner, not when all pods are ready', () => {
+  test('is Complete when each shard has exactly one owner', () => {
     const settled = look(owning(0, 0, 1), owning(1, 2, 3));
     expect(progressing(settled)).toMatchObject({ status: 'False', reason: 'Complete' });
     expect(settled.status.phase).toBe('Ready');
@@ -948,33 +956,37 @@ describe('a cluster is done', () => {
   });
 
   test.each([
-    ['a shard has no owner', [owning(0, 0, 1), owning(1, 2)], 'some shards are without an owner'],
+    ['a shard has no owner', [owning(0, 0, 1), owning(1, 2)], 'some shards have no owner'],
     [
-      'a shard has no owner, though those of a pool that is no more have',
+      'a shard has no owner, although the shards of a removed pool have',
       [owning(0, 0, 1, 4, 5), owning(1, 2, 6, 7)],
-      'some shards are without an owner',
+      'some shards have no owner',
     ],
-    ['a shard has two', [owning(0, 0, 1, 2), owning(1, 2, 3)], 'some shards are changing hands'],
     [
-      'a broker has not told',
-      [owning(0, 0, 1), pod(1, { revision: revisionOf(made), answers: {} })],
-      'hub-default-1 has not told yet which shards it has',
+      'a shard has two owners',
+      [owning(0, 0, 1, 2), owning(1, 2, 3)],
+      'some shards are moving between brokers',
     ],
-  ])('not while %s', (_, pods, message) => {
+    [
+      'a broker has not reported its shards',
+      [owning(0, 0, 1), pod(1, { revision: revisionOf(made), answers: {} })],
+      'hub-default-1 has not reported its shards yet',
+    ],
+  ])('is ShardsMoving while %s', (_, pods, message) => {
     const moving = look(...pods);
     expect(progressing(moving)).toMatchObject({ status: 'True', reason: 'ShardsMoving', message });
     expect(moving.status.phase).toBe('Scaling');
     expect(moving.againMs).toBeLessThan(5000);
   });
 
-  test('and what it says does not change with every shard that moves: each change is a write', () => {
+  test('does not change with every shard that moves, because each change is a status write', () => {
     const before = look(owning(0, 0), owning(1, 1));
     const after = look(owning(0, 0, 2), owning(1, 1));
     expect(progressing(after)).toEqual(progressing(before));
   });
 });
 
-test('a broker that is on its way out is not told that it may stay', () => {
+test('the drain of a surplus broker is cancelled only if the pool scales up again', () => {
   const drain = {
     pod: 'hub-default-2',
     uid: 'uid-2',
@@ -1034,7 +1046,7 @@ describe('a drain', () => {
     return { pools: [{ name: 'default', replicas: 3, ready: 2, updated: 3, desired: 2, drain }] };
   };
 
-  test('that is cancelled is cancelled again until the broker serves, as a call may fail', () => {
+  test('is cancelled repeatedly until the broker serves, because a call may fail', () => {
     const look = (state: 'serving' | 'drained'): Plan =>
       plan(
         snapshot(spec, {
@@ -1049,7 +1061,7 @@ describe('a drain', () => {
     expect(look('serving').status.pools?.[0]?.drain).toBeUndefined();
   });
 
-  test('is cancelled also if the StatefulSet was told already to remove the broker, and has not done so', () => {
+  test('is cancelled even if the StatefulSet was already scaled down, while the pod still exists', () => {
     const look = (replicas: number, size: number, status: object): Plan => {
       const wanted = { ...spec, replicas };
       const pods = { default: [serving(0), serving(1), drained(2, 'drained')] };
@@ -1062,7 +1074,7 @@ describe('a drain', () => {
     expect(look(3, 3, back.status).keep.map(({ name }) => name)).toEqual(['hub-default-2']);
   });
 
-  test('waits while a broker that does not work is replaced, which may be the remedy', () => {
+  test('waits while a broken broker is replaced', () => {
     const broken = serving(0, { revision: 'old', ready: false, running: false });
     const pods = { default: [broken, serving(1), serving(2)] };
     const { removePods, evacuate } = plan(snapshot(spec, { children: sized(3), pods }));
@@ -1070,7 +1082,7 @@ describe('a drain', () => {
     expect(evacuate).toEqual([]);
   });
 
-  test('is cancelled if no other broker works any more', () => {
+  test('is cancelled if no other broker is ready', () => {
     const changed = { ...spec, image: 'agenthub:2' };
     const children = plan(snapshot(changed)).apply;
     const planned = plan(
@@ -1080,12 +1092,12 @@ describe('a drain', () => {
         pods: { default: [serving(0, { ready: false }), drained(1, 'draining')] },
       }),
     );
-    // That one is replaced instead.
+    // The broken broker is replaced instead.
     expect(planned.removePods.map(({ pod }) => pod.name)).toEqual(['hub-default-0']);
     expect(planned.keep.map(({ name }) => name)).toEqual(['hub-default-1']);
   });
 
-  test('does not begin again and again while the StatefulSet may not be changed', () => {
+  test("does not restart repeatedly while the StatefulSet can't be changed", () => {
     const waits = { ...spec, auth: { tokens: { secretName: 'none' } } };
     const look = (status: object): Plan =>
       plan(
@@ -1099,7 +1111,7 @@ describe('a drain', () => {
     expect(look(status)).toMatchObject({ status, events: [] });
   });
 
-  test('of a cluster that is paused is neither begun nor said to be', () => {
+  test('is neither started nor reported while the cluster is paused', () => {
     const paused = cluster(
       { ...spec, replicas: 1 },
       {
@@ -1114,7 +1126,7 @@ describe('a drain', () => {
     expect(planned.events.map(({ reason }) => reason)).not.toContain('Draining');
   });
 
-  test('precedes the end of every broker, also if somebody has deleted the StatefulSet and left its pods', () => {
+  test('precedes the removal of pods that a deleted StatefulSet has orphaned', () => {
     const orphans = [0, 1, 2, 3].map((ordinal) => serving(ordinal, { orphaned: true }));
     const planned = plan(snapshot(spec, { pods: { default: orphans } }));
     expect(named(planned, 'StatefulSet', 'hub-default').spec).toMatchObject({ replicas: 4 });
@@ -1122,7 +1134,7 @@ describe('a drain', () => {
   });
 });
 
-describe('a pool with several workers in each pod', () => {
+describe('a pool with several processes per pod', () => {
   const spec = {
     replicas: 2,
     pools: [{ name: 'default', workers: 3, minReplicas: 1, maxReplicas: 4 }],
@@ -1130,7 +1142,7 @@ describe('a pool with several workers in each pod', () => {
   };
   const planned = plan(snapshot(spec));
 
-  test('has brokers that are told so, at ports that may be reached', () => {
+  test('configures its brokers, container ports and network policy for them', () => {
     const config = named(planned, 'ConfigMap') as unknown as { data: Record<string, string> };
     expect(parse(config.data['agenthub.yaml']!)).toMatchObject({ workers: 3 });
     const [container] = templateOf(named(planned, 'StatefulSet', 'hub-default')).spec.containers;
@@ -1143,21 +1155,21 @@ describe('a pool with several workers in each pod', () => {
     expect(ingress[0]!.ports).toEqual([{ protocol: 'TCP', port: 50_051, endPort: 50_054 }]);
   });
 
-  test('is replaced when their number changes; one alone is as pods always were', () => {
+  test('gets a new revision when their number changes, and keeps the default revision for one', () => {
     const other = { ...spec, pools: [{ ...spec.pools[0]!, workers: 1 }] };
     const { workers: _, ...none } = spec.pools[0]!;
     expect(revisionOf(plan(snapshot(other)))).not.toBe(revisionOf(planned));
     expect(revisionOf(plan(snapshot({ ...spec, pools: [none] })))).toBe(revisionOf(plan(snapshot(other))));
   });
 
-  test('has no other number of them because the configuration says one', () => {
+  test('ignores a number of processes in spec.config', () => {
     const one = { config: { workers: 8 }, nats: spec.nats };
     const config = named(plan(snapshot(one)), 'ConfigMap') as unknown as { data: Record<string, string> };
     expect(parse(config.data['agenthub.yaml']!)).not.toHaveProperty('workers');
   });
 });
 
-test('a paused cluster is looked at and not touched', () => {
+test('a paused cluster gets a status, but no other changes', () => {
   const paused = cluster({}, { annotations: { 'agenthub.io/pause': 'true' } });
   const planned = plan(snapshot({}, { cluster: paused }));
   expect(planned).toMatchObject({
@@ -1175,7 +1187,7 @@ describe('a patch', () => {
   const changes = (planned: Plan): string[] =>
     ['hub-default', 'hub-nats'].filter((set) => revisionOf(planned, set) !== revisionOf(before, set));
 
-  test('of a ConfigMap makes another one, as it can not be changed', () => {
+  test('of a ConfigMap creates a new one, because ConfigMaps are immutable', () => {
     const planned = patched({ kind: 'ConfigMap', patch: { data: { notes: 'a' } } });
     const names = ({ apply }: Plan): string[] =>
       apply.filter(({ kind }) => kind === 'ConfigMap').map(({ metadata }) => metadata.name);
@@ -1185,14 +1197,14 @@ describe('a patch', () => {
 
   test.each([
     ['every StatefulSet', { kind: 'StatefulSet' }, ['hub-default', 'hub-nats']],
-    ['that of NATS', { kind: 'StatefulSet', name: 'hub-nats' }, ['hub-nats']],
-    ['the policy of NATS', { kind: 'NetworkPolicy', name: 'hub-nats' }, []],
+    ['the NATS StatefulSet', { kind: 'StatefulSet', name: 'hub-nats' }, ['hub-nats']],
+    ['the NATS NetworkPolicy', { kind: 'NetworkPolicy', name: 'hub-nats' }, []],
   ])('of %s replaces only the pods that it changes', (_, what, sets) => {
     expect(changes(patched({ ...what, patch: { metadata: { labels: { a: 'b' } } } }))).toEqual(sets);
   });
 });
 
-test('objects can be patched in every way', () => {
+test('podTemplate and patches change the objects that they name', () => {
   const planned = plan(
     snapshot({
       podTemplate: { spec: { containers: [{ name: 'broker', env: [{ name: 'EXTRA', value: '1' }] }] } },
@@ -1205,7 +1217,7 @@ test('objects can be patched in every way', () => {
   expect(broker!['env']).toContainEqual({ name: 'EXTRA', value: '1' });
 });
 
-test('whoever patches an object does not make the operator write another one, elsewhere, with its rights', () => {
+test("a patch can't change the kind, name, namespace or owner of an object", () => {
   const metadata = {
     name: 'coredns',
     namespace: 'kube-system',
@@ -1219,7 +1231,7 @@ test('whoever patches an object does not make the operator write another one, el
     plan(snapshot(spec)).apply.map(({ apiVersion, kind, metadata }) => ({
       apiVersion,
       kind,
-      // The name of a configuration says what is in it.
+      // The name of a ConfigMap depends on its content.
       metadata: { ...metadata, name: kind === 'ConfigMap' ? '' : metadata.name },
     }));
   const patched = identities(patches({ apiVersion: 'v1', kind: 'Pod', metadata }));

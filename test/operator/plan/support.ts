@@ -8,14 +8,14 @@ import type { Capacity } from '../../../src/wire/documents/capacity.ts';
 /** 2026-01-01T00:00:00Z */
 export const START = 1_767_225_600_000;
 
-/** As whom brokers, and who looks after them, log in to managed NATS. */
+/** The public keys of the brokers and of administrators in managed NATS. */
 export const NATS_KEYS: NatsKeys = {
   current: 'UBROKERS',
   rotation: '',
   system: 'USYSTEM',
 };
 
-/** The Secrets that the operator has made for a cluster of that name. */
+/** The Secrets that the operator has generated for a cluster with this name. */
 export function madeSecrets(cluster = 'hub'): Readonly<Record<string, SecretView>> {
   const names = ['internal', 'agent-token', 'nats-credentials', 'nats-system'];
   return Object.fromEntries(
@@ -36,7 +36,7 @@ export function cluster(
   });
 }
 
-/** What a broker says of its load; idle unless said otherwise. */
+/** The capacity report of a broker, which is idle by default. */
 export function capacity(broker: string, figures: Partial<Capacity> = {}): Capacity {
   return {
     broker,
@@ -62,12 +62,12 @@ export function capacity(broker: string, figures: Partial<Capacity> = {}): Capac
   };
 }
 
-/** A shard of a capacity document. */
+/** A shard in a capacity report. */
 export function shard(number: number, tasksPerSecond = 0, bytes = 0): Capacity['shards'][number] {
   return { shard: number, queued: 0, bytes, tasksPerSecond };
 }
 
-/** A pod that works; what differs is said. */
+/** A ready pod, with overrides. */
 export function pod(ordinal: number, differs: Partial<PodView> = {}): PodView {
   const name = `hub-default-${ordinal}`;
   return {
@@ -91,7 +91,7 @@ export function pod(ordinal: number, differs: Partial<PodView> = {}): PodView {
   };
 }
 
-/** What a broker answers. */
+/** The latest reports of a broker. */
 export function answers(
   broker: string,
   figures: Partial<Capacity> = {},
@@ -100,7 +100,7 @@ export function answers(
   return { capacity: capacity(broker, figures), receivedAt: START, drain };
 }
 
-/** What is seen of a cluster of which nothing is there yet but its secrets. */
+/** The snapshot of a new cluster, of which only the Secrets exist. */
 export function unmade(cluster: BrokerCluster): Snapshot {
   return {
     now: START,

@@ -22,9 +22,9 @@ const STOP_MS = 6000;
 const DRAIN_MS = 4000;
 const SLOW_DRAIN_MS = 60_000;
 const DRAIN_DEADLINE_SECONDS = 30;
-/** Kubernetes gives up pods on a lost node after this time. */
+/** Kubernetes evicts pods from a lost node after this time. */
 const EVICTION_MS = 300_000;
-/** After this time, a changed Secret is in the pods that mount it. */
+/** The time until pods see a change of a mounted Secret. */
 const MOUNT_MS = 20_000;
 const SHARDS = 6;
 const WORKING = ['agenthub:1', 'agenthub:2'];
@@ -32,12 +32,12 @@ const BROKEN = 'agenthub:broken';
 const ADMIN = 'hub-internal';
 const TOKENS = { tokens: { keys: ['tokens'], fingerprint: 'tokens' } };
 
-/** A pod as it is, whatever the operator knows of it. */
+/** The true state of a pod, which the operator may not know. */
 interface Pod {
   readonly name: string;
   readonly uid: string;
   readonly set: string;
-  /** Undefined: it is a NATS server. */
+  /** Undefined for a NATS server. */
   readonly pool: string | undefined;
   readonly ordinal: number;
   readonly revision: string;
@@ -46,7 +46,7 @@ interface Pod {
   startedAt: number;
   since: number;
   ready: boolean;
-  /** With what it was started; undefined until its Secrets are there. */
+  /** The token that it was started with; undefined until its Secrets exist. */
   adminToken?: string | undefined;
   natsKey?: string | undefined;
   toldToDrainAt?: number | undefined;
@@ -55,7 +55,7 @@ interface Pod {
   lostAt?: number | undefined;
   silentUntil: number;
   told: BrokerAnswers;
-  /** Whether it served when the operator took it away. */
+  /** Whether it was serving when the operator drained or removed it. */
   taken: boolean;
 }
 
@@ -64,14 +64,14 @@ const pool = (name: string, more: object = {}): Pool => ({ name, minReplicas: 1,
 
 const OCR = pool('ocr', { rules: [{ taskTypes: 'ocr' }], replicas: 2 });
 
-/** A cluster in which everything fails at random, while people change their minds. */
+/** A simulated cluster with random faults and random changes to its spec. */
 export class World {
   now = START;
   status: BrokerClusterStatus | undefined;
   pods: Pod[] = [];
-  /** What the operator did since this was last emptied: writes, calls and Events. */
+  /** The operator's writes, calls and Events since this list was last cleared. */
   did: string[] = [];
-  /** The promises that it broke. */
+  /** The invariants that the operator has violated. */
   readonly broken = new Set<string>();
   readonly #random: SeededRandom;
   #spec: Record<string, unknown>;
@@ -113,7 +113,7 @@ export class World {
     Object.assign(this.#spec, spec);
   }
 
-  /** Perhaps something happens. */
+  /** Injects at most one random fault or change. */
   trouble(): void {
     const random = this.#random;
     const any = this.pods[random.below(Math.max(1, this.pods.length))];
@@ -148,7 +148,7 @@ export class World {
     events.find(([percent]) => (dice -= percent) < 0)?.[1]();
   }
 
-  /** Everything is right again, but for nodes of brokers, which are gone for good. */
+  /** Ends all faults, except that lost nodes of brokers stay lost. */
   calm(): void {
     this.#controllersAreAway = this.#quotaIsUsedUp = this.#changesAreRefused = false;
     delete this.#annotations[PAUSE];
@@ -158,12 +158,12 @@ export class World {
     Object.assign(this.#spec, { image: WORKING[1], replicas: 3 });
     this.#update('OneByOne');
     for (const each of this.pods) if (each.pool === undefined) each.lostAt = undefined;
-    // As `Degraded` asks for: without its spec, brokers that can't start would never hand over what they have.
+    // Follow the remedy in `Degraded`: broken brokers of a removed pool can only be fixed by adding the pool again.
     if (this.pods.some(({ image, pool }) => image === BROKEN && pool === 'ocr'))
       this.#pools = [this.#pools[0], OCR];
   }
 
-  /** Whether all is as the spec says, whatever the status claims. */
+  /** Whether the cluster really matches the spec, not just its status. */
   get isRight(): boolean {
     const sets = this.#sets().map(({ metadata }) => metadata.labels?.[LABEL.pool]);
     return (
@@ -175,7 +175,7 @@ export class World {
     );
   }
 
-  /** Time passes. Then the operator acts, unless it ends after that many `steps`. */
+  /** Advances time and reconciles once. The operator crashes after `steps` actions. */
   tick(steps = Infinity, ms = TICK_MS): void {
     this.now += ms;
     this.#runControllers();
@@ -188,7 +188,7 @@ export class World {
     }
   }
 
-  /** Has the operator look, and decide. */
+  /** Observes the cluster and plans. */
   #plan(): Plan {
     const pools: Record<string, PodView[]> = {};
     const natsPods: PodView[] = [];
@@ -224,7 +224,7 @@ export class World {
     });
   }
 
-  /** What the operator does, in its order. It may end after any step. */
+  /** The operator's actions, in order. It may crash after any of them. */
   #stepsOf(planned: Plan): readonly (() => void)[] {
     const step = (what: string, act: () => void) => (): void => {
       this.did.push(what);
@@ -234,7 +234,7 @@ export class World {
       views.map(({ uid, name }) =>
         step(`${what} ${name}`, () => {
           const told = this.pods.find((each) => each.uid === uid)!;
-          // Its time runs, whether it hears that or not.
+          // The deadline runs even if the request is lost.
           told.toldToDrainAt = what === 'drain' ? (told.toldToDrainAt ?? this.now) : undefined;
           if (this.#runs(told) && told.silentUntil <= this.now) act(told);
         }),
@@ -261,7 +261,7 @@ export class World {
             }),
           ]),
       ...tell('drain', planned.evacuate, (each) => {
-        this.#promise(this.#hasHeirs(each), `the last broker that works stays: ${each.name}`);
+        this.#promise(this.#hasHeirs(each), `the last working broker is not drained: ${each.name}`);
         each.emptyAt ??= this.now + this.#drainMs;
         each.taken ||= each.ready;
       }),
@@ -305,14 +305,14 @@ export class World {
     this.#natsChangedAt = this.now;
   }
 
-  /** The operator has a pod end. A broker may still have shards only if it was given time, or can't be told. */
+  /** The operator terminates a pod. A broker may still own shards only after its deadline, or if it rejects calls. */
   #take(each: Pod): void {
     if (each.endsAt !== undefined) return;
     each.taken ||= each.ready;
     const { toldToDrainAt = this.now } = each;
     const late = this.now - toldToDrainAt >= DRAIN_DEADLINE_SECONDS * 1000;
     const serves = this.#runs(each) && this.#shardsOf(each).length > 0 && this.#hasHeirs(each);
-    this.#promise(!serves || late || this.#isDeaf(each), `only empty brokers go: ${each.name}`);
+    this.#promise(!serves || late || this.#isDeaf(each), `only drained brokers are removed: ${each.name}`);
   }
 
   #promise(isKept: boolean, what: string): void {
@@ -351,7 +351,7 @@ export class World {
     });
   }
 
-  /** Kubernetes makes, starts and ends pods. */
+  /** Kubernetes creates, starts and deletes pods. */
   #runControllers(): void {
     const { now } = this;
     const sets = this.#sets();
@@ -366,7 +366,7 @@ export class World {
       if (!sets.some(({ metadata }) => metadata.name === each.set)) each.endsAt ??= now + STOP_MS;
       if (each.lostAt !== undefined && now - each.lostAt > EVICTION_MS) each.endsAt ??= now;
       if (each.adminToken === undefined) {
-        // A container starts when the Secrets that it needs are there.
+        // A container starts when its Secrets exist.
         each.startedAt = now;
         if (this.#secrets['tokens'] !== undefined) each.adminToken = this.#secrets[ADMIN]?.fingerprint;
       }
@@ -398,7 +398,7 @@ export class World {
     };
   }
 
-  /** Brokers add their pools, share out the shards, and log in to NATS. */
+  /** Brokers register their pools, assign the shards, and authenticate to NATS. */
   #runBrokers(): void {
     const live = this.pods.filter((each) => each.pool !== undefined && this.#runs(each));
     let { pools } = this.#layout;
@@ -417,11 +417,11 @@ export class World {
     for (const server of this.pods.filter((each) => each.pool === undefined && each.ready)) {
       const config = JSON.stringify(this.#objects.get(`ConfigMap ${server.configMaps[0]}`));
       for (const { ready, natsKey = '', name } of live)
-        this.#promise(!ready || config.includes(natsKey), `${server.name} lets in ${name}`);
+        this.#promise(!ready || config.includes(natsKey), `${server.name} accepts the key of ${name}`);
     }
   }
 
-  /** What the operator sees of a pod. */
+  /** The operator's view of a pod. */
   #look(each: Pod): PodView {
     const { uid, ordinal, revision, configMaps, image, pool: group, startedAt, emptyAt } = each;
     const running = this.#runs(each);

@@ -16,7 +16,7 @@ const NO_MANNERS = {
   scaleDown: { stabilizationWindowSeconds: 0, policies: [] },
 };
 
-/** One target counts, the others are off. */
+/** Enables only the given targets. */
 const only = (target: object) => ({
   tasksPerSecond: 0,
   agents: 0,
@@ -47,7 +47,7 @@ function decide({ spec = {}, pool = {}, current, brokers, history, now = START }
   });
 }
 
-/** Ready brokers, each with so many cores in use; a text is what another kind of broker is. */
+/** Ready brokers with the given CPU usage in cores. A string stands for a broker in that state. */
 function withCpu(...cores: (number | 'missing' | 'unready' | 'stale')[]): BrokerLoad[] {
   return cores.map((cpu, index) => {
     const broker = `hub-default-${index}`;
@@ -60,7 +60,7 @@ function withCpu(...cores: (number | 'missing' | 'unready' | 'stale')[]): Broker
   });
 }
 
-/** Brokers that share the shards as the cluster shares them, each shard with its load. */
+/** Brokers with evenly assigned shards that have the given loads. */
 function withShards(brokers: number, loads: readonly number[], bytes: readonly number[] = []): BrokerLoad[] {
   return Array.from({ length: brokers }, (_, index) => {
     const broker = `hub-default-${index}`;
@@ -73,38 +73,38 @@ function withShards(brokers: number, loads: readonly number[], bytes: readonly n
   });
 }
 
-describe("the HorizontalPodAutoscaler's published rules, for what is summed", () => {
+describe('the HorizontalPodAutoscaler algorithm for additive metrics', () => {
   const half = { targets: only({ cpuPercent: 50 }) };
   test.each<[string, number, BrokerLoad[], number]>([
-    ['twice the target doubles', 2, withCpu(1, 1), 4],
-    ['half the target halves', 4, withCpu(0.25, 0.25, 0.25, 0.25), 2],
+    ['twice the target doubles the brokers', 2, withCpu(1, 1), 4],
+    ['half the target halves the brokers', 4, withCpu(0.25, 0.25, 0.25, 0.25), 2],
     ['the ratio is rounded up', 3, withCpu(0.6, 0.6, 0.6), 4],
-    ['within the tolerance nothing changes, above', 3, withCpu(0.54, 0.54, 0.54), 3],
-    ['within the tolerance nothing changes, below', 3, withCpu(0.46, 0.46, 0.46), 3],
-    ['just beyond the tolerance it does', 3, withCpu(0.56, 0.56, 0.56), 4],
-    ['never fewer than one', 2, withCpu(0, 0), 1],
-    ['missing brokers count as idle on the way up', 3, withCpu(1, 1, 'missing'), 4],
+    ['a load above the target but within the tolerance changes nothing', 3, withCpu(0.54, 0.54, 0.54), 3],
+    ['a load below the target but within the tolerance changes nothing', 3, withCpu(0.46, 0.46, 0.46), 3],
+    ['a load just beyond the tolerance scales up', 3, withCpu(0.56, 0.56, 0.56), 4],
+    ['an idle pool keeps one broker', 2, withCpu(0, 0), 1],
+    ['missing brokers count as idle when scaling up', 3, withCpu(1, 1, 'missing'), 4],
     [
-      'missing brokers that would turn the way up into down hold it',
+      'missing brokers never turn a scale-up into a scale-down',
       4,
       withCpu(0.6, 0.6, 'missing', 'missing'),
       4,
     ],
-    ['missing brokers count as full on the way down', 4, withCpu(0.1, 0.1, 0.1, 'missing'), 2],
-    ['missing brokers that would turn the way down into up hold it', 2, withCpu(0.4, 'missing'), 2],
     [
-      'brokers that are not ready yet count as idle on the way up, whatever they say',
-      3,
-      withCpu(1, 1, 'unready'),
+      'missing brokers count as being at the target when scaling down',
       4,
+      withCpu(0.1, 0.1, 0.1, 'missing'),
+      2,
     ],
-    ['brokers that are still to be made count too', 4, withCpu(0.8, 0.8), 4],
-    ['no broker that tells its load: nothing changes', 3, withCpu('missing', 'missing', 'missing'), 3],
+    ['missing brokers never turn a scale-down into a scale-up', 2, withCpu(0.4, 'missing'), 2],
+    ['unready brokers count as idle when scaling up, whatever they report', 3, withCpu(1, 1, 'unready'), 4],
+    ['brokers that are not created yet count as missing', 4, withCpu(0.8, 0.8), 4],
+    ['nothing changes if no broker reports its load', 3, withCpu('missing', 'missing', 'missing'), 3],
   ])('%s', (_, current, brokers, expected) => {
     expect(decide({ spec: half, current, brokers }).replicas).toBe(expected);
   });
 
-  test('brokers that have just become ready say nothing of CPU: they warm up', () => {
+  test('the CPU usage of brokers that are warming up is ignored', () => {
     const young = withCpu(1, 1).map((broker) => ({ ...broker, readySince: START - 30_000 }));
     expect(decide({ spec: half, current: 2, brokers: young }).replicas).toBe(2);
     const [old] = withCpu(1);
@@ -112,7 +112,7 @@ describe("the HorizontalPodAutoscaler's published rules, for what is summed", ()
     expect(decide({ spec: half, current: 2, brokers: withCpu(1, 1) }).replicas).toBe(4);
   });
 
-  test('the figure that asks for most counts', () => {
+  test('the metric that needs the most brokers decides', () => {
     const brokers = [0, 1].map((index) => {
       const broker = `hub-default-${index}`;
       const document = capacity(broker, { cpu: 0.1, activeAgents: 900 });
@@ -125,11 +125,11 @@ describe("the HorizontalPodAutoscaler's published rules, for what is summed", ()
       { name: 'agents', current: '900', target: '300', replicas: 6 },
       { name: 'cpu', current: '0.10 cores', target: '0.50 cores', replicas: 1 },
     ]);
-    expect(decision.reason).toBe('2 → 6: each broker has 900 agents, of 300 it should; 6 brokers are needed');
+    expect(decision.reason).toBe('2 → 6: each broker has 900 agents, target 300; 6 brokers are needed');
   });
 });
 
-test.each([1, 4])('a backlog that stays the same asks for a number that stays the same (%i GiB)', (gib) => {
+test.each([1, 4])('a constant backlog leads to a stable replica count (%i GiB)', (gib) => {
   const highWater = 0.7 * gib * 2 ** 30;
   const spec = autoscaling({});
   for (let full = 0.6; full < 1.6; full += 0.05) {
@@ -144,7 +144,7 @@ test.each([1, 4])('a backlog that stays the same asks for a number that stays th
         Array<number>(SHARDS).fill(0),
         Array<number>(SHARDS).fill(each),
       ).map(({ pod, document }) => {
-        // As brokers count it: with room for what another one would leave.
+        // As brokers report it: with headroom for the tasks of a failed broker.
         const held = document!.shards.length * each;
         const memory = document!.memory + (current > 1 ? held / (current - 1) : 0);
         return {
@@ -162,25 +162,23 @@ test.each([1, 4])('a backlog that stays the same asks for a number that stays th
   }
 });
 
-describe('what shards carry', () => {
+describe('scaling by shard load', () => {
   const spec = { targets: only({ tasksPerSecond: 1000 }) };
 
-  test('the smallest number of brokers counts of which the busiest is within the target', () => {
+  test('chooses the fewest brokers that keep the busiest one within the target', () => {
     const even = Array<number>(16).fill(500);
     expect(decide({ spec, current: 4, brokers: withShards(4, even) }).replicas).toBe(8);
   });
 
-  test('it is what the cluster would really do with the shards, not an average', () => {
-    // 4 brokers have 4 shards each; all that is heavy sits on one of them.
+  test('uses the actual shard assignment, not an average', () => {
+    // 4 brokers have 4 shards each, and one of them has all the busy shards.
     const loads = Array.from({ length: 16 }, (_, number) => (number % 4 === 0 ? 450 : 0));
     const decision = decide({ spec, current: 4, brokers: withShards(4, loads) });
     expect(decision.replicas).toBeGreaterThan(4);
-    expect(decision.reason).toMatch(
-      /^4 → \d+: the busiest broker carries 1,800 tasks\/s, of 1,000 it should/,
-    );
+    expect(decision.reason).toMatch(/^4 → \d+: the busiest broker handles 1,800 tasks\/s, target 1,000/);
   });
 
-  test('more brokers than shards are of no use', () => {
+  test('never chooses more brokers than shards', () => {
     const decision = decide({
       spec: { targets: only({ agents: 1 }) },
       current: 4,
@@ -194,8 +192,8 @@ describe('what shards carry', () => {
     expect(decision.reason).toContain('but there are only 6 shards');
   });
 
-  describe('with several workers in each pod', () => {
-    /** Each worker has as many shards as the others, as the cluster deals them. */
+  describe('with several processes per pod', () => {
+    /** Brokers whose processes have evenly assigned shards. */
     const withWorkers = (pods: number, workers: number, loads: readonly number[]): BrokerLoad[] =>
       Array.from({ length: pods }, (_, index) => {
         const broker = `hub-default-${index}`;
@@ -208,7 +206,7 @@ describe('what shards carry', () => {
         return { pod: broker, ready: true, document, receivedAt: START };
       });
 
-    test('the busiest worker counts, not the busiest pod', () => {
+    test('uses the busiest process, not the busiest pod', () => {
       const loads = Array<number>(16).fill(200);
       const one = decide({ spec, current: 2, brokers: withShards(2, loads) });
       expect(one.replicas).toBe(4);
@@ -216,7 +214,7 @@ describe('what shards carry', () => {
       expect(two).toMatchObject({ replicas: 2, limit: 'nothing' });
     });
 
-    test('each worker is to have a shard: there are at most so many pods', () => {
+    test('limits the pods so that each process has a shard', () => {
       const decision = decide({
         spec: { targets: only({ agents: 1 }) },
         pool: { workers: 5 },
@@ -230,7 +228,7 @@ describe('what shards carry', () => {
       expect(decision.reason).toContain('there are only 16 shards for 5 workers each');
     });
 
-    test('the target of agents is that of a worker', () => {
+    test('applies the agent target per process', () => {
       const brokers = withWorkers(2, 4, Array<number>(16).fill(0)).map((broker) => ({
         ...broker,
         document: { ...broker.document!, activeAgents: 40 },
@@ -241,26 +239,26 @@ describe('what shards carry', () => {
     });
   });
 
-  test('one shard above the target is said, and asks for no brokers', () => {
+  test('reports a single hot shard, and adds no brokers for it', () => {
     const loads = [5000, ...Array<number>(15).fill(100)];
     const decision = decide({ spec, current: 2, brokers: withShards(2, loads) });
     expect(decision.hot).toEqual([{ shard: 0, tasksPerSecond: 5000 }]);
     expect(decision.replicas).toBe(2);
   });
 
-  test('shards above the target are not put on one broker while there may be more', () => {
+  test('adds brokers to separate hot shards', () => {
     const loads = Array.from({ length: 16 }, (_, number) => (number < 5 ? 5000 : 10));
     const few = decide({ spec, current: 2, brokers: withShards(2, loads) });
     expect(few.hot).toHaveLength(5);
     expect(few.replicas).toBeGreaterThanOrEqual(5);
-    expect(few.reason).toMatch(/^2 → \d+: the busiest broker carries 15,050 tasks\/s, of 1,000 it should/);
+    expect(few.reason).toMatch(/^2 → \d+: the busiest broker handles 15,050 tasks\/s, target 1,000/);
     const bounded = decide({ spec, pool: { maxReplicas: 4 }, current: 2, brokers: withShards(2, loads) });
     expect(bounded.replicas).toBe(4);
     const many = decide({ spec, current: 16, brokers: withShards(16, loads) });
     expect(many.replicas).toBeGreaterThanOrEqual(5);
   });
 
-  test('of shards that nobody told of, the worst is assumed on the way down', () => {
+  test('assumes the worst for unreported shards when scaling down', () => {
     const idle = Array<number>(16).fill(10);
     const [first, second, third, ...rest] = withShards(4, idle);
     const missing = rest.map(({ pod }) => ({ pod, ready: false }));
@@ -270,38 +268,40 @@ describe('what shards carry', () => {
     expect(some).toBe(2);
   });
 
-  test('fewer brokers must be able to hold the backlog', () => {
+  test('keeps enough brokers to hold the backlog in memory', () => {
     const idle = Array<number>(16).fill(1);
     const bytes = Array<number>(16).fill(60 * 2 ** 20);
     const decision = decide({ spec, current: 8, brokers: withShards(8, idle, bytes) });
-    // 100 MiB idle + 6 × 60 MiB, and half as much for what another one would leave, fit into 90 % of 700 MiB.
+    // 100 MiB idle + 6 × 60 MiB, plus half of that as headroom for a failed broker, fit into 90 % of 700 MiB.
     expect(decision).toMatchObject({ replicas: 3, limit: 'backlog' });
-    expect(decision.reason).toBe('8 → 3: 1 would do by the load, but could not hold the backlog in memory');
+    expect(decision.reason).toBe(
+      '8 → 3: 1 would be enough for the load, but could not hold the backlog in memory',
+    );
   });
 });
 
-describe('manners', () => {
+describe('scaling behavior', () => {
   const spec = { targets: only({ cpuPercent: 50 }) };
   const idle = withCpu(0.1, 0.1, 0.1, 0.1, 0.1, 0.1);
   const at = (seconds: number) => formatTime(START + seconds * 1000);
 
-  test('never down while a ready broker does not tell its load', () => {
+  test('never scales down while the report of a ready broker is stale', () => {
     const decision = decide({ spec, current: 4, brokers: withCpu(0.05, 0.05, 0.05, 'stale') });
     expect(decision).toMatchObject({ replicas: 4, limit: 'stale', stale: ['hub-default-3'] });
-    expect(decision.reason).toContain('hub-default-3 has not told its load lately');
+    expect(decision.reason).toContain('no recent load report from hub-default-3');
   });
 
-  test('a broker that has just become ready has time to tell it', () => {
+  test('gives a broker that has just become ready time for its first report', () => {
     const young = { pod: 'hub-default-3', ready: true, readySince: START - 10_000 };
     const brokers = [...withCpu(0.05, 0.05, 0.05), young];
     expect(decide({ spec, current: 4, brokers })).toMatchObject({ stale: [], replicas: 2 });
   });
 
-  test('but up all the same', () => {
+  test('scales up even while the report of a ready broker is stale', () => {
     expect(decide({ spec, current: 4, brokers: withCpu(1, 1, 1, 'stale') }).replicas).toBe(6);
   });
 
-  test('bounds hold, and a number outside of them is brought back at once', () => {
+  test('respects the bounds, and immediately corrects a count outside them', () => {
     const pool = { minReplicas: 3, maxReplicas: 5 };
     expect(decide({ spec, pool, current: 4, brokers: withCpu(3, 3, 3, 3) })).toMatchObject({
       replicas: 5,
@@ -315,7 +315,7 @@ describe('manners', () => {
     expect(decide({ spec, pool, current: 1, brokers: [] }).replicas).toBe(3);
   });
 
-  test('down only when nothing more was asked for within the window', () => {
+  test('scales down only after the stabilization window', () => {
     const down = { ...spec, scaleDown: { stabilizationWindowSeconds: 300, policies: [] } };
     let history: ScalingStatus | undefined;
     let current = 6;
@@ -331,7 +331,7 @@ describe('manners', () => {
     expect(curve.at(-1)).toBe(2);
   });
 
-  test('the window outlives the operator, and an operator that forgot waits anew', () => {
+  test('keeps the window across operator restarts, and restarts it if the history is lost', () => {
     const down = { ...spec, scaleDown: { stabilizationWindowSeconds: 300, policies: [] } };
     const asked = (seconds: number): ScalingStatus => ({
       recommended: 2,
@@ -349,7 +349,7 @@ describe('manners', () => {
     expect(decide({ spec: down, current: 6, brokers: idle }).replicas).toBe(6);
   });
 
-  test('up at once, or only when so many were asked for all through the window', () => {
+  test('scales up immediately, or after the scale-up window if there is one', () => {
     const busy = withCpu(1, 1);
     const slow = { ...spec, scaleUp: { stabilizationWindowSeconds: 60, policies: [] } };
     const history: ScalingStatus = {
@@ -375,10 +375,10 @@ describe('manners', () => {
     changes: [{ time: at(-seconds), from, to, reason: '' }],
   });
   test.each<[string, object, number, number, ScalingStatus | undefined, number]>([
-    ['so many pods', { policies: [policy('Pods', 2)] }, 2, 3, undefined, 4],
-    ['so many percent, rounded up', { policies: [policy('Percent', 50)] }, 3, 3, undefined, 5],
+    ['a number of pods', { policies: [policy('Pods', 2)] }, 2, 3, undefined, 4],
+    ['a percentage, rounded up', { policies: [policy('Percent', 50)] }, 3, 3, undefined, 5],
     [
-      'the policy that allows most',
+      'the most permissive policy',
       { policies: [policy('Pods', 1), policy('Percent', 100)] },
       3,
       3,
@@ -386,49 +386,82 @@ describe('manners', () => {
       6,
     ],
     [
-      'or that which allows least',
+      'the strictest policy if selectPolicy is Min',
       { selectPolicy: 'Min', policies: [policy('Pods', 1), policy('Percent', 100)] },
       3,
       3,
       undefined,
       4,
     ],
-    ['or none', { selectPolicy: 'Disabled', policies: [policy('Pods', 9)] }, 3, 3, undefined, 3],
-    ['what was added within the period counts', { policies: [policy('Pods', 4)] }, 5, 3, change(30, 2, 5), 6],
-    ['what was added before it does not', { policies: [policy('Pods', 4)] }, 5, 3, change(61, 2, 5), 9],
-  ])('up by %s', (_, scaleUp, current, cpu, history, expected) => {
+    [
+      'nothing if selectPolicy is Disabled',
+      { selectPolicy: 'Disabled', policies: [policy('Pods', 9)] },
+      3,
+      3,
+      undefined,
+      3,
+    ],
+    [
+      'the rest of the allowance after a change within the period',
+      { policies: [policy('Pods', 4)] },
+      5,
+      3,
+      change(30, 2, 5),
+      6,
+    ],
+    [
+      'the full allowance after a change before the period',
+      { policies: [policy('Pods', 4)] },
+      5,
+      3,
+      change(61, 2, 5),
+      9,
+    ],
+  ])('scales up by %s', (_, scaleUp, current, cpu, history, expected) => {
     const brokers = withCpu(...Array<number>(current).fill(cpu));
     const manners = { ...spec, scaleUp: { stabilizationWindowSeconds: 0, ...scaleUp } };
     expect(decide({ spec: manners, current, brokers, ...(history && { history }) }).replicas).toBe(expected);
   });
 
   test.each<[string, object, number, ScalingStatus | undefined, number]>([
-    ['so many pods', { policies: [policy('Pods', 2)] }, 6, undefined, 4],
-    ['so many percent', { policies: [policy('Percent', 50)] }, 6, undefined, 3],
+    ['a number of pods', { policies: [policy('Pods', 2)] }, 6, undefined, 4],
+    ['a percentage', { policies: [policy('Percent', 50)] }, 6, undefined, 3],
+    ['the most permissive policy', { policies: [policy('Pods', 1), policy('Percent', 50)] }, 6, undefined, 3],
     [
-      'the policy that allows most',
-      { policies: [policy('Pods', 1), policy('Percent', 50)] },
-      6,
-      undefined,
-      3,
-    ],
-    [
-      'or that which allows least',
+      'the strictest policy if selectPolicy is Min',
       { selectPolicy: 'Min', policies: [policy('Pods', 1), policy('Percent', 50)] },
       6,
       undefined,
       5,
     ],
-    ['or none', { selectPolicy: 'Disabled', policies: [policy('Pods', 9)] }, 6, undefined, 6],
-    ['what was removed within the period counts', { policies: [policy('Pods', 2)] }, 5, change(30, 6, 5), 4],
-    ['what was removed before it does not', { policies: [policy('Pods', 2)] }, 5, change(61, 6, 5), 3],
-  ])('down by %s', (_, scaleDown, current, history, expected) => {
+    [
+      'nothing if selectPolicy is Disabled',
+      { selectPolicy: 'Disabled', policies: [policy('Pods', 9)] },
+      6,
+      undefined,
+      6,
+    ],
+    [
+      'the rest of the allowance after a change within the period',
+      { policies: [policy('Pods', 2)] },
+      5,
+      change(30, 6, 5),
+      4,
+    ],
+    [
+      'the full allowance after a change before the period',
+      { policies: [policy('Pods', 2)] },
+      5,
+      change(61, 6, 5),
+      3,
+    ],
+  ])('scales down by %s', (_, scaleDown, current, history, expected) => {
     const manners = { ...spec, scaleDown: { stabilizationWindowSeconds: 0, ...scaleDown } };
     const brokers = withCpu(...Array<number>(current).fill(0.01));
     expect(decide({ spec: manners, current, brokers, ...(history && { history }) }).replicas).toBe(expected);
   });
 
-  test('what a clock that was ahead has written holds nothing up', () => {
+  test('ignores history entries dated in the future', () => {
     const time = (minutes: number): string => formatTime(START + minutes * 60_000);
     const history = {
       recommended: 4,
@@ -449,21 +482,21 @@ describe('manners', () => {
     expect(decision).toMatchObject({ replicas: 8, history: { changes: [{ from: 4, to: 8 }] } });
   });
 
-  test('what a broker said is old, too, if the clock was set back since', () => {
+  test('treats a report as stale if the clock was set back after it', () => {
     const [first, ...others] = withCpu(0.1, 0.1, 0.1);
     const brokers = [{ ...first!, receivedAt: START + 3_600_000 }, ...others];
     expect(decide({ spec, current: 3, brokers })).toMatchObject({ replicas: 3, limit: 'stale' });
   });
 
-  test('what is kept says what the load is as soon as it is known', () => {
+  test('updates the history when the first metrics arrive', () => {
     const [broker] = withCpu(0.5);
     const spec = { targets: only({ cpuPercent: 50 }) };
     const { history } = decide({ spec, current: 1, brokers: [{ ...broker!, document: undefined }] });
-    expect(history.reason).toContain('no broker has told its load');
+    expect(history.reason).toContain('no broker has reported its load');
     expect(decide({ spec, current: 1, brokers: [broker!], history }).history.reason).toContain('0.50 cores');
   });
 
-  test('nothing is kept anew while nothing changes, so that nothing is written', () => {
+  test('keeps the same history while nothing changes, so that no status is written', () => {
     const brokers = withCpu(0.5, 0.5, 0.5);
     const first = decide({ spec, current: 3, brokers });
     const later = decide({
@@ -477,7 +510,7 @@ describe('manners', () => {
   });
 });
 
-describe('always', () => {
+describe('for any input', () => {
   const broker = fc.record({
     cpu: fc.double({ min: 0, max: 2, noNaN: true }),
     activeAgents: fc.nat(50_000),
@@ -514,7 +547,7 @@ describe('always', () => {
     history: undefined,
   });
 
-  test('the number is within the bounds, and has a reason', () => {
+  test('the replica count is within the bounds, and has a reason', () => {
     fc.assert(
       fc.property(situation, (given) => {
         const { replicas, reason } = decideScale(input(given));
@@ -525,7 +558,7 @@ describe('always', () => {
     );
   });
 
-  test('stale brokers never make it smaller', () => {
+  test('there is no scale-down while a report is stale', () => {
     fc.assert(
       fc.property(situation, (given) => {
         const asked = input(given);
@@ -536,7 +569,7 @@ describe('always', () => {
     );
   });
 
-  test('more load never asks for fewer brokers', () => {
+  test('more load never recommends fewer brokers', () => {
     fc.assert(
       fc.property(situation, fc.double({ min: 1, max: 5, noNaN: true }), (given, factor) => {
         const spec = autoscaling({ targets: only({ cpuPercent: 70, agents: 10_000 }) });
@@ -553,7 +586,7 @@ describe('always', () => {
     );
   });
 
-  test('asking again with what was decided and kept changes nothing', () => {
+  test('the history converges when decisions are repeated', () => {
     fc.assert(
       fc.property(situation, (given) => {
         const first = decideScale(input(given));

@@ -13,7 +13,7 @@ interface KeyPair {
   getSeed(): Uint8Array;
   getPublicKey(): string;
 }
-/** What NATS itself makes of keys. */
+/** The NATS client's implementation of nkeys, as a reference. */
 const nkeys = untyped as { fromSeed(seed: Uint8Array): KeyPair; createAccount(): KeyPair };
 
 const WISH = { 'agenthub.io/rotate-nats-credentials': 'today' };
@@ -48,39 +48,43 @@ function step({ keys = {}, wish, told = 3, brokers = [broker(0, current)] }: Wor
   }).step;
 }
 
-describe('the exchange of the credential with NATS', () => {
+describe('the rotation of the NATS credential', () => {
   const next = 'UNEXT';
   const former = 'UFORMER';
   test.each<[string, World, ReturnType<typeof step>]>([
-    ['nobody wishes it', {}, undefined],
-    ['a wish', { wish: 'today' }, 'begin'],
-    ['a wish that was heeded', { wish: 'today', keys: { rotation: 'today' } }, undefined],
-    ['a wish that was taken back', { keys: { rotation: 'today' } }, undefined],
-    ['servers that are still being told', { keys: { next }, told: 2 }, undefined],
-    ['servers that know both', { keys: { next } }, 'promote'],
-    ['another wish meanwhile waits', { keys: { next, rotation: 'today' }, wish: 'now', told: 1 }, undefined],
-    ['brokers that all have the new one', { keys: { former } }, 'finish'],
-    ['a broker with the former one', { keys: { former }, brokers: [broker(0, former)] }, undefined],
+    ['does not start without the annotation', {}, undefined],
+    ['starts with a new annotation value', { wish: 'today' }, 'begin'],
+    ['does not start again for the same value', { wish: 'today', keys: { rotation: 'today' } }, undefined],
+    ['does not start when the annotation is removed', { keys: { rotation: 'today' } }, undefined],
+    ['waits while the servers are being updated', { keys: { next }, told: 2 }, undefined],
+    ['promotes the new key when all servers accept it', { keys: { next } }, 'promote'],
     [
-      'a broker that is on its way out, with the former one',
+      'defers a second request until the first is done',
+      { keys: { next, rotation: 'today' }, wish: 'now', told: 1 },
+      undefined,
+    ],
+    ['finishes when all brokers use the new key', { keys: { former } }, 'finish'],
+    ['waits for a broker with the old key', { keys: { former }, brokers: [broker(0, former)] }, undefined],
+    [
+      'waits for a terminating broker with the old key',
       { keys: { former }, brokers: [broker(0, current), broker(1, former, { deleting: true })] },
       undefined,
     ],
-    ['a broker that says nothing of it', { keys: { former }, brokers: [broker(0)] }, undefined],
+    ['waits for a broker that reports no key', { keys: { former }, brokers: [broker(0)] }, undefined],
     [
-      'a broker that has said so, and does not answer now',
+      'waits for a broker that reported the new key, but has stopped responding',
       {
         keys: { former },
         brokers: [broker(0, current, { answers: { ...answers('b', { natsUser: current }), failure: 'x' } })],
       },
       undefined,
     ],
-    ['no brokers at all', { keys: { former }, brokers: [] }, 'finish'],
+    ['finishes if there are no brokers', { keys: { former }, brokers: [] }, 'finish'],
   ])('%s', (_, world, expected) => {
     expect(step(world)).toBe(expected);
   });
 
-  test('whatever the order of things, servers know what brokers may show; and in the end the former one is no good', () => {
+  test("keeps the brokers' keys accepted at every step, and finally removes the old key", () => {
     let made = 0;
     let data: NatsSecretData = { seed: 's0', rotation: '' };
     const seen: string[][] = [];
@@ -107,12 +111,12 @@ describe('the exchange of the credential with NATS', () => {
     ['finish', { seed: 'a' }],
     ['finish', { seed: 'a', next: 'b', former: 'c' }],
     ['begin', {}],
-  ] as const)('%s does nothing to %j: somebody else was faster', (each, data) => {
+  ] as const)('ignores the step %s for %j, as after a concurrent change', (each, data) => {
     expect(rotated(data, each, 'w', () => 'new')).toBeUndefined();
   });
 });
 
-describe('in the plan', () => {
+describe('the plan of a rotation', () => {
   function snapshot(differs: Partial<Snapshot> = {}): Snapshot {
     return {
       ...unmade(cluster({ replicas: 1, autoscaling: { mode: 'Manual' } }, { annotations: WISH })),
@@ -126,7 +130,7 @@ describe('in the plan', () => {
     return JSON.stringify(map?.['data']);
   };
 
-  test('the servers are told of both, once, and of nobody else', () => {
+  test('configures the servers with both keys, and does not change that on promotion', () => {
     const told = { ...NATS_KEYS, next: 'UNEXT' };
     expect(config(told)).toContain('UBROKERS');
     expect(config(told)).toContain('UNEXT');
@@ -134,7 +138,7 @@ describe('in the plan', () => {
     expect(config({ ...NATS_KEYS, current: 'UNEXT' })).not.toContain('UBROKERS');
   });
 
-  test('it is said that it is under way, and brokers are not replaced for it', () => {
+  test('starts on request if the keys exist, and replaces no brokers', () => {
     const revision = (natsKeys: NatsKeys) =>
       plan(snapshot({ natsKeys })).apply.find(({ metadata }) => metadata.name === 'hub-default');
     expect(revision({ ...NATS_KEYS, current: 'UNEXT' })).toEqual(revision(NATS_KEYS));
@@ -142,14 +146,14 @@ describe('in the plan', () => {
     expect(plan(snapshot({ natsKeys: undefined })).rotate).toBeUndefined();
   });
 
-  test('nothing of it is done while the cluster is paused', () => {
+  test('does nothing while the cluster is paused', () => {
     const paused = cluster({}, { annotations: { ...WISH, 'agenthub.io/pause': 'true' } });
     expect(plan(snapshot({ cluster: paused })).rotate).toBeUndefined();
   });
 });
 
-describe('seeds', () => {
-  test('are what NATS takes, and no two are the same', () => {
+describe('nkey seeds', () => {
+  test('are unique, and give the same public key as the NATS client', () => {
     const seeds = Array.from({ length: 50 }, newNatsSeed);
     expect(new Set(seeds).size).toBe(seeds.length);
     for (const seed of seeds) {
@@ -158,13 +162,13 @@ describe('seeds', () => {
   });
 
   test.each(['', 'SU', 'nonsense', 'SUAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA'])(
-    '%j is none',
+    'are invalid if they are %j',
     (text) => {
       expect(natsPublicKey(text)).toBeUndefined();
     },
   );
 
-  test('one with a mistake, or of an account, is none', () => {
+  test('are invalid with a wrong checksum, or if they belong to an account', () => {
     const seed = newNatsSeed();
     const at = 20;
     const other = seed[at] === 'A' ? 'B' : 'A';

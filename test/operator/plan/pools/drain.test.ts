@@ -42,11 +42,11 @@ const emptying = (shards: number, sessions: number, state: 'serving' | 'draining
     ),
   });
 
-describe('a broker that is to go', () => {
-  test('is told to hand over, and has a deadline', () => {
+describe('a broker that is to be removed', () => {
+  test('is asked to drain, with a deadline', () => {
     expect(step()).toEqual({
       step: 'evacuate',
-      reason: 'hub-default-2 is told to hand over',
+      reason: 'requesting a drain of hub-default-2',
       drain: {
         pod: 'hub-default-2',
         uid: 'uid-2',
@@ -61,17 +61,17 @@ describe('a broker that is to go', () => {
     });
   });
 
-  test('is waited for while it hands over, with an estimate by its pace', () => {
+  test('is awaited while it drains, with an estimate of the remaining time', () => {
     const victim = emptying(2, 6);
     expect(step({ victim, drain: UNDER_WAY })).toEqual({
       step: 'wait',
       held: false,
-      reason: 'hub-default-2 is handing over: 2 shards, 6 sessions and 0 leases left',
+      reason: 'hub-default-2 is draining: 2 shards, 6 sessions and 0 leases left',
       drain: { ...UNDER_WAY, shards: 2, sessions: 6, leases: 0, initial: 16, estimatedSeconds: 60 },
     });
   });
 
-  test('is estimated by all that it has handed over, not by the last step', () => {
+  test('has an estimate based on the whole drain, not on its last step', () => {
     let drain: DrainingStatus | undefined;
     for (let second = 0; second <= 14; second++) {
       const victim = emptying(16 - second, 0);
@@ -80,22 +80,22 @@ describe('a broker that is to go', () => {
     expect(drain).toMatchObject({ shards: 2, estimatedSeconds: 2 });
   });
 
-  test('is told again if it serves, as after a restart of its container', () => {
+  test('is asked again if it is serving, as after a container restart', () => {
     expect(step({ victim: emptying(4, 2, 'serving'), drain: UNDER_WAY }).step).toBe('evacuate');
   });
 
-  test('goes when it is empty', () => {
+  test('is removed when it is drained', () => {
     expect(step({ victim: emptying(0, 0, 'drained'), drain: UNDER_WAY })).toEqual({
       step: 'remove',
-      reason: 'hub-default-2 is empty',
+      reason: 'hub-default-2 is drained',
     });
   });
 
-  test('does not go while it owns shards, whatever it says', () => {
+  test('is not removed while it owns shards, even if it reports being drained', () => {
     expect(step({ victim: emptying(1, 0, 'drained'), drain: UNDER_WAY }).step).toBe('wait');
   });
 
-  test('does not go because another pod of that name was empty', () => {
+  test('gets a new drain if the recorded one belongs to an earlier pod with its name', () => {
     const victim = pod(2, { ...emptying(0, 0, 'drained'), uid: 'another' });
     expect(step({ victim, drain: UNDER_WAY })).toMatchObject({
       step: 'evacuate',
@@ -103,16 +103,16 @@ describe('a broker that is to go', () => {
     });
   });
 
-  test('goes at its deadline if so wished, and it is said what was left', () => {
+  test('is removed at its deadline under onTimeout Force, with a report of the remaining work', () => {
     const late = { ...UNDER_WAY, since: at(-300) };
     expect(step({ victim: emptying(3, 1), drain: late })).toEqual({
       step: 'remove',
       reason:
-        'hub-default-2 was not empty within 300 s: 3 shards, 1 session and 0 leases left; drain.onTimeout is Force',
+        'hub-default-2 was not drained within 300 s: 3 shards, 1 session and 0 leases left; drain.onTimeout is Force',
     });
   });
 
-  test('else stays, and it is said what can be done', () => {
+  test('is kept after its deadline under onTimeout Hold, with a remedy', () => {
     const late = { ...UNDER_WAY, since: at(-300) };
     expect(step({ victim: emptying(3, 1), drain: late, onTimeout: 'Hold' })).toMatchObject({
       step: 'wait',
@@ -120,7 +120,7 @@ describe('a broker that is to go', () => {
       reason: expect.stringContaining('raise drain.deadlineSeconds, set Force, or delete the pod'),
       drain: { shards: 3 },
     });
-    // Which helps.
+    // Raising the deadline resumes the drain.
     expect(step({ victim: emptying(3, 1), drain: late, deadlineSeconds: 600 })).toMatchObject({
       step: 'wait',
       held: false,
@@ -128,36 +128,36 @@ describe('a broker that is to go', () => {
     });
   });
 
-  test('has no longer than that because the clock was set back', () => {
+  test('gets no longer deadline if the clock was set back', () => {
     const ahead = { ...UNDER_WAY, since: at(3600), deadline: at(3900) };
     expect(step({ victim: emptying(3, 1), drain: ahead })).toMatchObject({
       drain: { since: at(0), deadline: at(300) },
     });
   });
 
-  test('that can not be asked is asked until its deadline', () => {
+  test('is asked repeatedly if requests fail', () => {
     const victim = pod(2, { answers: { failure: 'timed out after 3 s' } });
     expect(step({ victim, drain: UNDER_WAY })).toMatchObject({
       step: 'evacuate',
-      reason: 'hub-default-2 is told to hand over (it could not be asked: timed out after 3 s)',
+      reason: 'requesting a drain of hub-default-2 (the last request failed: timed out after 3 s)',
     });
   });
 
-  test('waits for a lower one that is not ready', () => {
+  test('waits for an unready broker with a lower ordinal', () => {
     const pods = [pod(0, { ready: false }), pod(1), pod(2)];
     expect(step({ pods })).toEqual({
       step: 'wait',
       held: false,
-      reason: 'hub-default-0 is not ready; until it is, no other broker is taken away',
+      reason: 'hub-default-0 is not ready; until it is, no other broker is removed',
     });
   });
 
-  test('does not wait for one that is to go as well', () => {
+  test('does not wait for an unready broker that is also to be removed', () => {
     const victim = pod(3);
     expect(step({ victim, pods: [pod(0), pod(1), pod(2, { ready: false }), victim] }).step).toBe('evacuate');
   });
 
-  test('does not wait for one that waits for its place, if enough others are ready', () => {
+  test('does not wait for an unschedulable broker if enough others are ready', () => {
     const trouble = { reason: 'Unschedulable', message: '0/3 nodes are available: 3 Insufficient cpu.' };
     const homeless = pod(1, { ready: false, running: false, trouble });
     expect(step({ pods: [pod(0), homeless, pod(2)] }).step).toBe('evacuate');
@@ -165,7 +165,7 @@ describe('a broker that is to go', () => {
     expect(step({ pods: [{ ...pod(0), ready: false }, homeless, pod(2)] }).step).toBe('wait');
   });
 
-  test('goes on once it has begun', () => {
+  test('continues a started drain even if another broker becomes unready', () => {
     const victim = emptying(2, 0);
     expect(step({ victim, pods: [pod(0, { ready: false }), pod(1), victim], drain: UNDER_WAY }).step).toBe(
       'wait',
@@ -175,7 +175,7 @@ describe('a broker that is to go', () => {
     ).toHaveProperty('drain.shards', 2);
   });
 
-  test('waits for any other that is not ready if it is to be replaced', () => {
+  test('waits for any unready broker during an update', () => {
     const victim = pod(0);
     expect(step({ victim, pods: [victim, pod(1), pod(2, { ready: false })], cause: 'Update' }).step).toBe(
       'wait',
@@ -183,35 +183,35 @@ describe('a broker that is to go', () => {
     expect(step({ victim: pod(1), pods: [pod(0), pod(1), pod(2, { ready: false })] }).step).toBe('evacuate');
   });
 
-  test('goes at once if it does not run: it holds nothing', () => {
+  test('is removed immediately if it is not running', () => {
     const victim = pod(2, { running: false, ready: false });
     expect(step({ victim, pods: [pod(0, { ready: false }), victim] })).toMatchObject({ step: 'remove' });
   });
 
-  test('goes at once if it is the only one: there is nobody to hand over to', () => {
+  test('is removed immediately if it is the only broker', () => {
     const victim = pod(0);
     expect(step({ victim, pods: [victim] })).toMatchObject({
       step: 'remove',
-      reason: 'hub-default-0 is the only broker: there is nobody to hand over to',
+      reason: "hub-default-0 is the only broker, so it can't be drained",
     });
   });
 
-  test('stays if it is the only one that works, even if it has begun to hand over', () => {
+  test('is kept if it is the only working broker, even if its drain has started', () => {
     const pods = [pod(0, { ready: false }), pod(2)];
     expect(step({ pods, desired: 1, drain: UNDER_WAY })).toEqual({
       step: 'wait',
       held: false,
-      reason: 'hub-default-2 is the only broker that works, and stays until there is another one',
+      reason: 'hub-default-2 is the only working broker, and stays until another one is ready',
     });
     expect(step({ pods, desired: 0 }).step).toBe('remove');
   });
 
-  test('is given up when its node has been silent for more than a minute', () => {
+  test('is removed when its node has been unreachable for more than a minute', () => {
     expect(step({ victim: pod(2, { nodeLostSince: START - 60_001 }) }).step).toBe('remove');
     expect(step({ victim: pod(2, { nodeLostSince: START - 59_000 }) }).step).not.toBe('remove');
   });
 
-  test('that is stopping already is waited for', () => {
+  test('is awaited if it is already terminating', () => {
     expect(step({ victim: pod(2, { deleting: true, ready: false }) })).toMatchObject({
       step: 'wait',
       reason: 'hub-default-2 is stopping',

@@ -45,7 +45,7 @@ function snapshot(spec: object, differs: Partial<Snapshot> = {}, status?: object
 
 const MADE = plan(snapshot(SPEC));
 
-/** A broker of a pool that serves these shards; each shard holds so much. */
+/** A broker of a pool that serves these shards, each with the contents in `held`. */
 function broker(
   pool: string,
   shards: readonly number[],
@@ -70,8 +70,8 @@ function broker(
 const PODS = { default: [broker('default', [0, 1, 2, 3])], ocr: [broker('ocr', [4, 5])] };
 const condition = ({ status }: Plan, type: string) => status.conditions!.find((each) => each.type === type);
 
-describe('the rules of the pools', () => {
-  test('are said as brokers take them, in their order', () => {
+describe('the placement rules', () => {
+  test("are converted to the brokers' format, in the order of the spec", () => {
     expect(WISHED).toEqual([
       { pool: 'ocr', range: { prefix: 'agent_', first: 1, last: 1000 } },
       { pool: 'ocr', agents: 'billing-*' },
@@ -90,14 +90,14 @@ describe('the rules of the pools', () => {
     });
   });
 
-  test('do not wait for a pool that is to have no broker yet, and leave out its own', () => {
+  test('omit a new pool that is scaled to zero, instead of waiting for it', () => {
     const later = { name: 'later', replicas: 0, rules: [{ agents: 'late-*' }] };
     const waiting = cluster({ ...SPEC, pools: [...SPEC.pools, later] });
     expect(planPlacement(waiting, [], known([])).change).toMatchObject({ rules: WISHED });
     expect(planPlacement(waiting, [], known(WISHED))).toMatchObject({ change: undefined, inForce: true });
   });
 
-  test('are told to the brokers, in place of those that they know, once', () => {
+  test('are sent to the brokers once, replacing the reported version', () => {
     const first = plan(snapshot(SPEC, { children: MADE.apply, pods: PODS, placement: known([]) }));
     expect(first.place).toEqual({ version: 7, defaultPool: 'default', rules: WISHED });
     expect(condition(first, 'Progressing')).toMatchObject({ status: 'True', reason: 'Placing' });
@@ -108,25 +108,25 @@ describe('the rules of the pools', () => {
     expect(then.status).toMatchObject({ phase: 'Ready', placement: { version: 7, rules: 4 } });
   });
 
-  test('are left alone while no broker can be asked', () => {
+  test('are not changed while no broker responds', () => {
     const blind = plan(snapshot(SPEC, { children: MADE.apply, pods: PODS }));
     expect(blind.place).toBeUndefined();
     expect(condition(blind, 'Progressing')).toMatchObject({ status: 'True', reason: 'Placing' });
   });
 
-  test('that somebody made by hand stay, if there never was more than one pool', () => {
+  test('are kept if they were set manually and there has never been a second pool', () => {
     const byHand = known([{ pool: 'default', taskTypes: 'hot', spread: 8 }], POOLS.slice(0, 1));
     const planned = plan(snapshot(ONE_POOL, { pods: { default: PODS.default }, placement: byHand }));
     expect(planned.place).toBeUndefined();
     expect(planned.status.placement).toBeUndefined();
   });
 
-  test('never send anything to the pool without rules by its name in the spec', () => {
+  test('call the pool without rules default, whatever its name in the spec', () => {
     const named = cluster({ ...SPEC, pools: [{ name: 'main' }, SPEC.pools[1]] });
     expect(named.spec.pools.map((pool) => brokerPool(named, pool))).toEqual(['default', 'ocr']);
   });
 
-  test('do not fit a pool that was made with other shards, and it is said what to do', () => {
+  test('report a pool that exists with a different shard count, with a remedy', () => {
     const former = known(WISHED, [POOLS[0]!, { ...POOLS[1]!, shards: 8 }]);
     const planned = plan(snapshot(SPEC, { children: MADE.apply, pods: PODS, placement: former }));
     expect(condition(planned, 'Degraded')).toMatchObject({
@@ -137,7 +137,7 @@ describe('the rules of the pools', () => {
   });
 });
 
-test('the brokers of a pool know which one they are of, and all of them how many shards the default pool has', () => {
+test('brokers are configured with their pool and with the shard count of the default pool', () => {
   const configs = MADE.apply
     .filter(({ kind }) => kind === 'ConfigMap')
     .map(
@@ -149,16 +149,16 @@ test('the brokers of a pool know which one they are of, and all of them how many
   ]);
 });
 
-test('each pool is settled by itself: its shards are numbered behind those of the others', () => {
+test('unowned shards are detected per pool, although shard numbers continue across pools', () => {
   const unserved = { ...PODS, ocr: [broker('ocr', [4])] };
   const planned = plan(snapshot(SPEC, { children: MADE.apply, pods: unserved, placement: known(WISHED) }));
   expect(condition(planned, 'Progressing')).toMatchObject({
     reason: 'ShardsMoving',
-    message: 'pool ocr: some shards are without an owner',
+    message: 'pool ocr: some shards have no owner',
   });
 });
 
-test('a pool with shards behind others is scaled by them', () => {
+test('an additional pool is scaled by the load of its own shards', () => {
   const busy = broker('ocr', [4, 5]);
   const shards = [4, 5].map((shard) => ({ shard, queued: 0, bytes: 0, tasksPerSecond: 900 }));
   const targets = { tasksPerSecond: 1000, agents: 0, cpuPercent: 0, memoryPercent: 0 };
@@ -168,7 +168,7 @@ test('a pool with shards behind others is scaled by them', () => {
   expect(planned.status.pools?.find(({ name }) => name === 'ocr')).toMatchObject({ desired: 2 });
 });
 
-describe('a pool that the spec has no more', () => {
+describe('a pool that was removed from the spec', () => {
   const status = { placement: { version: 7, rules: 4 } };
   const gone = (held: PodView[], placement: PlacementDocument | undefined) =>
     plan(snapshot(ONE_POOL, { children: MADE.apply, pods: { ...PODS, ocr: held }, placement }, status));
@@ -182,12 +182,12 @@ describe('a pool that the spec has no more', () => {
   });
 
   test.each<[string, PodView[]]>([
-    ['tasks are in it', [broker('ocr', [4, 5], { queued: 1 })]],
-    ['something is on its way out of it', [broker('ocr', [4, 5], { outbox: 1 })]],
-    ['not all of its shards have told', [broker('ocr', [4])]],
-    ['its broker has not told', [{ ...broker('ocr', [4, 5]), answers: {} }]],
+    ['it contains tasks', [broker('ocr', [4, 5], { queued: 1 })]],
+    ['its outbox is not empty', [broker('ocr', [4, 5], { outbox: 1 })]],
+    ['some of its shards are unreported', [broker('ocr', [4])]],
+    ['its broker has not reported', [{ ...broker('ocr', [4, 5]), answers: {} }]],
     [
-      'its broker told that long ago',
+      "its broker's report is outdated",
       [{ ...broker('ocr', [4, 5]), answers: { ...broker('ocr', [4, 5]).answers, failure: 'no answer' } }],
     ],
     ['it has no broker', []],
@@ -196,28 +196,24 @@ describe('a pool that the spec has no more', () => {
     expect(removed(planned)).toEqual([]);
     expect(condition(planned, 'Progressing')).toMatchObject({
       reason: 'PoolEmptying',
-      message: 'pool ocr is no more in the spec, and goes when nothing is left in it',
+      message: 'pool ocr was removed from the spec, and will be deleted when it is empty',
     });
     expect(planned.status.placement).toBeDefined();
   });
 
   test.each<[string, Partial<PodView>, object]>([
-    ['whose node is gone', { ready: false, deleting: true, nodeLostSince: 0 }, { force: true }],
-    [
-      'that was started with another admin token',
-      { answers: { failure: 'x', deaf: true } },
-      { force: false },
-    ],
-  ])('gets another broker for one %s, which could not be emptied', (_, differs, how) => {
+    ['whose node is lost', { ready: false, deleting: true, nodeLostSince: 0 }, { force: true }],
+    ['that rejects the admin token', { answers: { failure: 'x', deaf: true } }, { force: false }],
+  ])('replaces a broker %s, so that it can be emptied', (_, differs, how) => {
     const held = { ...broker('ocr', [4, 5]), ...differs };
     expect(gone([held], known([])).removePods).toMatchObject([{ pod: { uid: held.uid }, ...how }]);
   });
 
-  test('stays while nobody can be asked', () => {
+  test('stays while no broker reports the placement', () => {
     expect(removed(gone([broker('ocr', [4, 5])], undefined))).toEqual([]);
   });
 
-  test('goes when it is empty, and then the rules are not looked at any more', () => {
+  test('is deleted when it is empty, and the operator stops managing the rules', () => {
     expect(removed(gone([broker('ocr', [4, 5])], known([])))).toEqual(['hub-ocr']);
     const children = MADE.apply.filter(({ metadata }) => metadata.name !== 'hub-ocr');
     const after = plan(
@@ -227,17 +223,17 @@ describe('a pool that the spec has no more', () => {
     expect(condition(after, 'Progressing')).toMatchObject({ status: 'False', reason: 'Complete' });
   });
 
-  test('and never became one goes at once', () => {
+  test('is deleted immediately if it never had a broker', () => {
     expect(removed(gone([], known([], POOLS.slice(0, 1))))).toEqual(['hub-ocr']);
   });
 
-  test('and whose brokers can not start does not wait for them in silence', () => {
+  test("is reported as Degraded if its brokers can't start", () => {
     const trouble = { reason: 'CrashLoopBackOff', message: 'exit code 2' };
     const held = { ...broker('ocr', [4, 5]), ready: false, trouble, answers: {} };
     expect(condition(gone([held], known([])), 'Degraded')).toMatchObject({ reason: 'PoolWithoutBrokers' });
   });
 
-  test('and was scaled to nothing is not taken for empty, and it is said what to do', () => {
+  test('is not assumed empty if it is scaled to zero, and is reported with a remedy', () => {
     const children = MADE.apply.map((object) =>
       object.metadata.name === 'hub-ocr' && object.kind === 'StatefulSet'
         ? { ...object, spec: { ...(object.spec as object), replicas: 0 } }

@@ -22,12 +22,12 @@ function roll(pods: readonly PodView[], differs: Partial<RolloutInput> = {}) {
   });
 }
 
-describe('a roll', () => {
-  test('is done when every pod is of the revision', () => {
+describe('a rollout', () => {
+  test('is done when every pod has the new revision', () => {
     expect(roll([pod(0), pod(1), pod(2)])).toEqual({ state: 'done', updated: 3 });
   });
 
-  test('takes one pod at a time, the highest first', () => {
+  test('replaces one pod at a time, the highest ordinal first', () => {
     expect(roll([old(0), old(1), pod(2)])).toMatchObject({
       state: 'next',
       pod: { name: 'hub-default-1' },
@@ -36,46 +36,56 @@ describe('a roll', () => {
   });
 
   test.each<[string, PodView[], Partial<RolloutInput>, string]>([
-    ['the one before is ready', [old(0), old(1), pod(2, unready)], {}, 'hub-default-2 is not ready yet'],
     [
-      'the one before has stopped',
+      'the previous replacement is ready',
+      [old(0), old(1), pod(2, unready)],
+      {},
+      'hub-default-2 is not ready yet',
+    ],
+    [
+      'the previous pod has stopped',
       [old(0), old(1), old(2, { deleting: true, ready: false })],
       {},
       'hub-default-2 is stopping',
     ],
-    ['the one before is made', [old(0), old(1)], { replicas: 3 }, '1 pod not made yet'],
+    ['the previous replacement is created', [old(0), old(1)], { replicas: 3 }, '1 pod not created yet'],
     [
-      'shards are where they should be',
+      'the shards have settled',
       [old(0), old(1), pod(2)],
-      { unsettled: '3 of 16 shards are without an owner' },
-      '3 of 16 shards are without an owner',
+      { unsettled: '3 of 16 shards have no owner' },
+      '3 of 16 shards have no owner',
     ],
-    ['an old one is ready again', [old(0, unready), old(1), pod(2)], {}, 'hub-default-0 is not ready yet'],
+    [
+      'an outdated pod is ready again',
+      [old(0, unready), old(1), pod(2)],
+      {},
+      'hub-default-0 is not ready yet',
+    ],
   ])('waits until %s', (_, pods, differs, reason) => {
     expect(roll(pods, differs)).toMatchObject({ state: 'waiting', reason: expect.stringContaining(reason) });
   });
 
-  test('stops at a pod that can not work, and says which and why', () => {
+  test('is stuck at a failing pod, and reports its name and problem', () => {
     const trouble = { reason: 'ImagePullBackOff', message: 'Back-off pulling image "agenthub:typo"' };
     expect(roll([old(0), old(1), pod(2, { ...unready, running: false, trouble })])).toEqual({
       state: 'stuck',
       updated: 1,
       trouble,
       reason:
-        'the update stops at hub-default-2, ImagePullBackOff: Back-off pulling image "agenthub:typo"; the other brokers go on as they are',
+        'the update is stuck at hub-default-2, ImagePullBackOff: Back-off pulling image "agenthub:typo"; the other brokers keep running unchanged',
     });
   });
 
-  test('stops at a pod that is not ready in time', () => {
+  test('is stuck at a pod that misses the progress deadline', () => {
     const late = pod(2, { ready: false, since: START - 301_000, createdAt: START - 400_000 });
     expect(roll([old(0), old(1), late])).toMatchObject({ state: 'stuck', trouble: { reason: 'NotReady' } });
   });
 
-  test('goes on by itself when that pod becomes ready after all', () => {
+  test('continues when the replaced pod is ready', () => {
     expect(roll([old(0), old(1), pod(2)]).state).toBe('next');
   });
 
-  test('replaces first what does not work, whatever else is wrong: it may be the remedy', () => {
+  test('replaces broken pods first, regardless of other problems', () => {
     const broken = old(2, { ...unready, running: false, trouble: { reason: 'ErrImagePull', message: '' } });
     expect(roll([old(0), old(1, unready), broken])).toMatchObject({
       state: 'next',
@@ -84,12 +94,12 @@ describe('a roll', () => {
     });
   });
 
-  test('replaces outdated pods that never became ready, so that a wrong setting can be put right', () => {
+  test('replaces outdated pods that never became ready, so that a wrong setting can be fixed', () => {
     const late = { ready: false, since: START - 301_000, createdAt: START - 400_000 };
     expect(roll([old(0, late), old(1, late)])).toMatchObject({ state: 'next', useless: true });
   });
 
-  test('does not take a broker that drains for one that does not work, however long it takes', () => {
+  test('does not treat a draining broker as broken, however long it takes', () => {
     const draining = {
       ready: false,
       since: START - 900_000,
@@ -99,14 +109,14 @@ describe('a roll', () => {
     expect(roll([old(0), old(1), pod(2, draining)]).state).toBe('waiting');
   });
 
-  test('goes on with one that drains already, though nobody knows any more who told it to', () => {
+  test('continues with a draining broker even if the status does not record its drain', () => {
     const draining = { ready: false, answers: answers('b', { draining: true }) };
     expect(roll([old(0, draining), pod(1)])).toMatchObject({ state: 'next', pod: { ordinal: 0 } });
     expect(roll([old(0, draining), pod(1, unready)]).state).toBe('waiting');
     expect(roll([old(0, { ...draining, deleting: true }), pod(1)]).state).toBe('waiting');
   });
 
-  test('turned back in the middle replaces only what had been replaced', () => {
+  test('replaces only the updated pods when it is rolled back', () => {
     const trouble = { reason: 'CrashLoopBackOff', message: 'exit code 2' };
     const pods = [old(0), old(1), pod(2, { ...unready, running: false, trouble })];
     expect(roll(pods, { revision: 'old' })).toMatchObject({
@@ -117,7 +127,7 @@ describe('a roll', () => {
     expect(roll([old(0), old(1), old(2)], { revision: 'old' }).state).toBe('done');
   });
 
-  test('replaces nobody while the StatefulSet would make the same pods again, also those that do not work', () => {
+  test('replaces no pods, not even broken ones, while the StatefulSet has the old template', () => {
     const broken = old(1, { ...unready, running: false });
     for (const pods of [
       [old(0), old(1)],
@@ -126,12 +136,12 @@ describe('a roll', () => {
       expect(roll(pods, { template: 'old' })).toEqual({
         state: 'waiting',
         updated: 0,
-        reason: 'the StatefulSet is not changed yet, 2 pods of 2 still to be replaced',
+        reason: 'the StatefulSet is not updated yet, 2 pods of 2 still to be replaced',
       });
     }
   });
 
-  test('rests while it is paused, and is left to others if so wished', () => {
+  test('replaces no pods while it is paused or manual', () => {
     expect(roll([old(0), pod(1)], { paused: true })).toMatchObject({ state: 'paused', updated: 1 });
     expect(roll([old(0), pod(1)], { manual: true })).toMatchObject({ state: 'manual', updated: 1 });
   });
