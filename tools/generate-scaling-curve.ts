@@ -22,7 +22,7 @@ const day = replay(officeDay(), spec.autoscaling, pool);
 const x = (minute: number): number => LEFT + (minute / DAY) * (WIDTH - LEFT - RIGHT);
 const y = (share: number): number => HEIGHT - BOTTOM - share * (HEIGHT - TOP - BOTTOM);
 
-/** The path of a figure: with `steps` its changes, otherwise its value every five minutes. */
+/** The SVG path of a series: a step chart if `steps` is set, otherwise a line with a point every five minutes. */
 function path(of: (each: Decided) => number, most: number, steps: boolean): string {
   const points = day.filter(
     (each, at) =>
@@ -42,10 +42,10 @@ const hours = [0, 4, 8, 12, 16, 20, 24];
 const silent = day.filter(({ told }) => !told).map(({ minute }) => minute);
 const [from = 0, to = 0] = [silent[0], silent.at(-1)];
 const svg = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${HEIGHT}" font-family="sans-serif" font-size="11" fill="#57606a">
-<title>Brokers through a day, as autoscaling with its defaults chooses them</title>
+<title>Load and broker count during a simulated day, with default autoscaling</title>
 <rect width="${WIDTH}" height="${HEIGHT}" fill="#fff"/>
 <rect x="${x(from).toFixed(1)}" y="${TOP}" width="${(x(to) - x(from)).toFixed(1)}" height="${HEIGHT - TOP - BOTTOM}" fill="#eaeef2"/>
-<text x="${x((from + to) / 2).toFixed(1)}" y="${HEIGHT - BOTTOM - 6}" text-anchor="middle">no answers</text>
+<text x="${x((from + to) / 2).toFixed(1)}" y="${HEIGHT - BOTTOM - 6}" text-anchor="middle">no reports</text>
 ${hours.map((hour) => `<text x="${x(hour * 60).toFixed(1)}" y="${HEIGHT - 10}" text-anchor="middle">${hour}:00</text>`).join('\n')}
 ${[0, 4, 8, 12].map((count) => `<text x="${WIDTH - RIGHT + 8}" y="${(y(count / 12) + 4).toFixed(1)}" fill="#cf222e">${count}</text>`).join('\n')}
 ${[0, 100, 200, 300].map((load) => `<text x="${LEFT - 8}" y="${(y(load / 300) + 4).toFixed(1)}" text-anchor="end" fill="#0969da">${load}k</text>`).join('\n')}

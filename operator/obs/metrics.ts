@@ -20,7 +20,7 @@ type Labels = Readonly<Record<string, string>>;
 /** The events that count as decisions about brokers. */
 const DECISIONS = ['ScalingUp', 'ScalingDown', 'Draining', 'DrainCancelled', 'Removing'] as const;
 
-/** The metrics of the operator and of its clusters; see `metric-table.ts`. */
+/** The metrics of the operator and of its clusters; see `metric-definitions.ts`. */
 export class OperatorMetrics {
   readonly registry = new Registry();
   readonly #clock: Clock;
@@ -71,13 +71,13 @@ export class OperatorMetrics {
     this.#waited.observe(ms / 1000);
   }
 
-  /** Records a call of the API server. */
+  /** Records a request to the API server. */
   called(verb: string, code: string, tookMs: number): void {
     this.#calls.inc({ verb, code });
     this.#callSeconds.observe({ verb }, tookMs / 1000);
   }
 
-  /** Records a decision: the events, and what has changed between two states of a cluster. */
+  /** Counts the decisions among `events`, and records the drains that ended between two statuses. */
   decided(before: BrokerClusterStatus, after: BrokerClusterStatus, events: readonly PlannedEvent[]): void {
     for (const { reason } of events) {
       if ((DECISIONS as readonly string[]).includes(reason)) this.#decisions.inc({ decision: reason });
@@ -102,7 +102,7 @@ export class OperatorMetrics {
     return new Histogram({ ...this.#about(key), buckets: [...buckets] });
   }
 
-  /** A gauge that is read again at each scrape, so that series of things that are gone disappear. */
+  /** A gauge whose series are replaced at each scrape, so that those of deleted clusters disappear. */
   #gauge(key: Key, read: (state: OperatorState, set: (labels: Labels, value: number) => void) => void): void {
     const state = this.#state;
     new Gauge({

@@ -38,7 +38,7 @@ export function logInternalErrors(clock: Clock, logger: Logger): () => void {
     const now = clock.now();
     if (Math.abs(now - (written.get(place) ?? -Infinity)) < AGAIN_MS) return;
     written.set(place, now);
-    logger.error({ error }, 'a fault of AgentHub; please report this');
+    logger.error({ error }, 'internal error; please report this as a bug');
   };
   faults.subscribe(write);
   return () => void faults.unsubscribe(write);

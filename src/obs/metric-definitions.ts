@@ -14,7 +14,7 @@ export const LATENCY_BOUNDS = [
   180, 600, 1800, 7200, 21_600, 86_400,
 ] as const;
 
-/** Upper bounds of the histogram of garbage collections, in seconds. */
+/** Upper bounds of the histogram of garbage collection pauses, in seconds. */
 export const PAUSE_BOUNDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1] as const;
 
 /** Upper bounds of the histogram of batch sizes, in tasks. */

@@ -77,7 +77,7 @@ export class Metrics {
   readonly refused = new Labelled(REASONS, () => new Counter());
   /** By configuration key. */
   readonly limits = new Labelled(REASONS, () => new Counter());
-  /** Connections that ended because of their clients, by reason: `protocol`, `tls`. */
+  /** Connections closed because of a client error, by reason: `protocol`, `tls`. */
   readonly connectionsBroken = new Labelled(REASONS, () => new Counter());
   /** Certificate changes, by result: `reloaded`, `refused`. */
   readonly tlsReloads = new Labelled(REASONS, () => new Counter());
@@ -111,10 +111,10 @@ export class Metrics {
   readonly sessionEvents = named(['opened', 'resumed', 'lost', 'expired', 'closed'], () => new Counter());
   readonly stalls = new Counter();
 
-  /** By task type; those beyond the bound share `other`. */
+  /** By task type; those beyond the limit share `other`. */
   readonly taskTypes: Labelled<TaskTypeMetrics>;
 
-  /** By namespace, without the default one; those beyond the bound share `other`. */
+  /** By namespace, without the default one; those beyond the limit share `other`. */
   readonly namespaces: Labelled<NamespaceMetrics>;
 
   readonly #tasksPerSecond: Rate;

@@ -62,7 +62,7 @@ export class OtlpSpans implements Spans {
       url.port = HTTP_PORT;
       logger.info(
         { endpoint: redactUrl(endpoint), instead: redactUrl(url.href) },
-        'tracing.endpoint names the port of OTLP over gRPC; traces are sent over HTTP, to the port for that',
+        'tracing.endpoint has the OTLP/gRPC port; exporting over OTLP/HTTP to port 4318 instead',
       );
     }
     const exporter = new Complaining(
@@ -145,7 +145,10 @@ class Complaining implements SpanExporter {
     const now = this.clock.now();
     if (Math.abs(now - this.saidAt) < COMPLAIN_MS) return;
     this.saidAt = now;
-    this.logger.warn({ endpoint: this.url, error: message, spans }, 'spans could not be sent, and are lost');
+    this.logger.warn(
+      { endpoint: this.url, error: message, spans },
+      'span export failed; the spans are dropped',
+    );
   }
 }
 

@@ -15,7 +15,7 @@ export interface GaugeSources {
   readonly status: BrokerStatus;
   readonly clock: Clock;
   readonly tenants: NamespaceQuotas;
-  /** How many namespaces get values of their own. */
+  /** How many namespaces get their own series; the rest share `other`. */
   readonly mostNamespaces: number;
   readonly connections: () => number;
   readonly memoryHighWaterBytes: number;
@@ -24,7 +24,7 @@ export interface GaugeSources {
   readonly certificateRemaining: () => Readings;
 }
 
-/** How long expensive counts are reused, in milliseconds, so that one scrape counts only once. */
+/** How long expensive totals are cached, in milliseconds, so that a scrape computes them only once. */
 const TOGETHER_MS = 100;
 
 /** The source of each gauge. */

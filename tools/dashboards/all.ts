@@ -5,5 +5,5 @@ import { nats } from './nats.ts';
 import { operator } from './operator.ts';
 import { tasks } from './tasks.ts';
 
-/** All dashboards, in the order in which people look at them. */
+/** All dashboards, from overview to detail. */
 export const DASHBOARDS: readonly Dashboard[] = [cluster, broker, tasks, operator, nats];

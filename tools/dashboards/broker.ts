@@ -5,34 +5,34 @@ import type { Dashboard } from './dashboard.ts';
 export const broker: Dashboard = {
   uid: 'agenthub-broker',
   title: 'AgentHub: one broker',
-  about: 'Where the time and the memory of a broker go.',
+  about: 'Throughput, latency, log, clients and process metrics of one broker.',
   variables: [...CLUSTER, { label: 'instance', metric: 'agenthub_shards_owned', many: false }],
   rows: [
     {
-      title: 'Work',
+      title: 'Tasks',
       panels: [
         lines(
           'Tasks and results',
           'ops',
-          'What comes in, and what goes out.',
+          'Incoming and outgoing messages per second.',
           { expr: 'sum(rate(agenthub_tasks_total{$of,status="accepted"}[$rate]))', legend: 'accepted' },
           { expr: 'sum(rate(agenthub_deliveries_total{$of}[$rate]))', legend: 'delivered' },
           { expr: 'sum(rate(agenthub_results_total{$of}[$rate]))', legend: 'results' },
           { expr: 'sum(rate(agenthub_progress_total{$of}[$rate]))', legend: 'progress' },
         ),
         lines(
-          'Processing',
+          'Processing time',
           's',
-          'From the delivery to a worker until it settled.',
+          'From the delivery of a task until its worker settles it.',
           ...percentiles('agenthub_task_duration_seconds'),
         ),
         lines(
-          'Routing',
+          'Routing latency',
           's',
-          'From a publish until a worker has the task.',
+          'From a publish to the first delivery, including the wait for a free worker.',
           ...percentiles('agenthub_routing_latency_seconds'),
         ),
-        lines('Credit', 'short', 'No free credit and tasks that wait: workers are busy.', {
+        lines('Credit', 'short', 'Waiting tasks without free credit mean that all workers are busy.', {
           expr: 'sum by (state) (agenthub_credit{$of})',
           legend: '{{state}}',
         }),
@@ -42,44 +42,44 @@ export const broker: Dashboard = {
       title: 'Log',
       panels: [
         lines(
-          'Appends of tasks',
+          'Task append latency',
           's',
-          'Part of every ack.',
+          'Part of every acknowledgement.',
           ...percentiles('agenthub_log_append_latency_seconds'),
         ),
         lines(
-          'Appends of decisions',
+          'Transition append latency',
           's',
-          'Leases and ends.',
+          'Leases and completions.',
           ...percentiles('agenthub_log_decision_latency_seconds'),
         ),
         lines(
-          'Tasks in one append',
+          'Append batch size',
           'short',
-          'Batches grow under load.',
+          'Tasks per append; grows with the load.',
           ...percentiles('agenthub_log_batch_tasks'),
         ),
-        lines('Bytes appended', 'Bps', 'Tasks and decisions.', {
+        lines('Bytes appended', 'Bps', 'Tasks and transitions.', {
           expr: 'sum(rate(agenthub_log_append_bytes_total{$of}[$rate]))',
           legend: 'appended',
         }),
-        lines('What the log holds', 'bytes', 'Of the shards that this broker owns.', {
+        lines('Log size', 'bytes', 'Total of the shards that this broker owns.', {
           expr: 'sum(agenthub_log_bytes{$of})',
           legend: 'bytes',
         }),
-        lines('How full the log is', 'percentunit', 'From 75 % on tasks are refused.', {
+        lines('Log usage', 'percentunit', 'Tasks are refused above 75 %.', {
           expr: 'max(agenthub_log_fill_ratio{$of})',
-          legend: 'taken',
+          legend: 'used',
         }),
-        lines('Appends that failed', 'ops', 'By error code; unavailable ones are tried again.', {
+        lines('Failed appends', 'ops', 'By error code; unavailable is retried.', {
           expr: 'sum by (reason) (rate(agenthub_log_append_failures_total{$of}[$rate]))',
           legend: '{{reason}}',
         }),
         quiet(
           lines(
-            'Records not applied yet',
+            'Apply lag',
             'short',
-            'A lag that grows: the broker is too slow for its shards.',
+            'Stored records that are not applied yet. A growing lag means that the broker is overloaded.',
             {
               expr: 'sum(agenthub_log_lag_records{$of})',
               legend: 'lag',
@@ -87,9 +87,9 @@ export const broker: Dashboard = {
           ),
         ),
         lines(
-          'Replays',
+          'Replay time',
           's',
-          'Reading the log of a shard before taking it.',
+          'Time to replay the log of a shard before a takeover.',
           ...percentiles('agenthub_replay_seconds'),
         ),
       ],
@@ -98,22 +98,27 @@ export const broker: Dashboard = {
       title: 'Clients',
       panels: [
         lines(
-          'Who is here',
+          'Connections, sessions and agents',
           'short',
           'A connection costs far more than an agent.',
           { expr: 'sum(agenthub_open_connections{$of})', legend: 'connections' },
           { expr: 'sum(agenthub_sessions{$of})', legend: 'sessions' },
           { expr: 'sum(agenthub_active_agents{$of})', legend: 'agents' },
         ),
-        lines('What sessions do', 'ops', 'Many lost and resumed: the network, or a proxy.', {
-          expr: 'sum by (event) (rate(agenthub_session_events_total{$of}[$rate]))',
-          legend: '{{event}}',
-        }),
-        lines('Streams that stall', 'ops', 'Clients that do not read what they are sent: back-pressure.', {
+        lines(
+          'Session events',
+          'ops',
+          'Many lost and resumed sessions indicate a network or proxy problem.',
+          {
+            expr: 'sum by (event) (rate(agenthub_session_events_total{$of}[$rate]))',
+            legend: '{{event}}',
+          },
+        ),
+        lines('Stream stalls', 'ops', 'Backpressure from clients that are not reading.', {
           expr: 'sum(rate(agenthub_stream_stalls_total{$of}[$rate]))',
           legend: 'stalls',
         }),
-        lines('Links with other brokers', 'short', 'Two with each.', {
+        lines('Links to other brokers', 'short', 'Normally two per peer.', {
           expr: 'sum(agenthub_links{$of})',
           legend: 'open',
         }),
@@ -125,7 +130,7 @@ export const broker: Dashboard = {
         lines(
           'Memory',
           'bytes',
-          'External memory is what tasks and frames are in.',
+          'Tasks and frames are in external memory.',
           { expr: 'sum(process_resident_memory_bytes{$of})', legend: 'resident' },
           { expr: 'sum(nodejs_heap_size_used_bytes{$of})', legend: 'heap in use' },
           { expr: 'sum(nodejs_heap_size_total_bytes{$of})', legend: 'heap reserved' },
@@ -137,11 +142,11 @@ export const broker: Dashboard = {
           expr: 'max by (quantile) (agenthub_event_loop_delay_seconds{$of})',
           legend: '{{quantile}}',
         }),
-        lines('Garbage collection', 'percentunit', 'Share of the time, by kind.', {
+        lines('Garbage collection', 'percentunit', 'Fraction of time, by kind.', {
           expr: 'sum by (kind) (rate(nodejs_gc_duration_seconds_sum{$of}[$rate]))',
           legend: '{{kind}}',
         }),
-        lines('CPU', 'short', 'Cores.', {
+        lines('CPU', 'short', 'Cores in use.', {
           expr: 'sum(rate(process_cpu_seconds_total{$of}[$rate]))',
           legend: 'cores',
         }),

@@ -5,19 +5,19 @@ import type { Dashboard } from './dashboard.ts';
 export const cluster: Dashboard = {
   uid: 'agenthub-cluster',
   title: 'AgentHub: cluster',
-  about: 'Whether agents are served: brokers, rates, latencies, what waits, who owns what.',
+  about: 'Cluster health: brokers, rates, latencies, backlog and shard ownership.',
   variables: CLUSTER,
   rows: [
     {
-      title: 'Are agents served?',
+      title: 'Overview',
       panels: [
         stat(
-          'Brokers that answer',
+          'Brokers up',
           'short',
-          'Those that Prometheus could scrape; each worker of a pod is one.',
+          'Brokers that Prometheus scraped. Each process of a pod counts as one.',
           'count(agenthub_shards_owned{$of})',
         ),
-        stat('Agents', 'short', 'Agents that are connected.', 'sum(agenthub_active_agents{$of})'),
+        stat('Agents', 'short', 'Connected agents.', 'sum(agenthub_active_agents{$of})'),
         stat(
           'Tasks accepted',
           'ops',
@@ -28,62 +28,62 @@ export const cluster: Dashboard = {
         stat(
           'Oldest task',
           's',
-          'How long the task that waits longest has been waiting.',
+          'Age of the longest-waiting task.',
           'max(agenthub_oldest_task_age_seconds{$of})',
         ),
         stat(
           'Mailboxes without an agent',
           'short',
-          'Tasks wait in them and nobody is attached.',
+          'Mailboxes with tasks but without workers or listeners.',
           'sum(agenthub_unserved_mailboxes{$of})',
         ),
         stat(
-          'Shards without owner',
+          'Unowned shards',
           'short',
-          'Must be 0, but for seconds after a broker died.',
+          'Should be 0, except for a few seconds after a broker fails.',
           'min(agenthub_shards_unowned{$of})',
         ),
-        stat(
-          'Dead letters',
-          'short',
-          'Tasks that were given up, and are kept.',
-          'sum(agenthub_dead_letters{$of})',
-        ),
+        stat('Dead letters', 'short', 'Stored dead letters.', 'sum(agenthub_dead_letters{$of})'),
       ],
     },
     {
       title: 'Rates and latencies',
       panels: [
-        lines('Tasks by what became of them', 'ops', 'Accepted without completed: they wait, or fail.', {
-          expr: 'sum by (status) (rate(agenthub_tasks_total{$of}[$rate]))',
-          legend: '{{status}}',
-        }),
-        lines('Refused publishes', 'ops', 'By error code; exhausted is back-pressure.', {
+        lines(
+          'Tasks by status',
+          'ops',
+          'More accepted than completed means that tasks are waiting or failing.',
+          {
+            expr: 'sum by (status) (rate(agenthub_tasks_total{$of}[$rate]))',
+            legend: '{{status}}',
+          },
+        ),
+        lines('Refused publishes', 'ops', 'By error code; exhausted is backpressure.', {
           expr: 'sum by (reason) (rate(agenthub_refused_total{$of}[$rate]))',
           legend: '{{reason}}',
         }),
         lines(
-          'End to end',
+          'End-to-end latency',
           's',
-          'From the acceptance of a task until it was settled.',
+          'From the acceptance of a task until it is settled.',
           ...percentiles('agenthub_end_to_end_latency_seconds'),
         ),
         lines(
-          'Routing',
+          'Routing latency',
           's',
-          'From a publish until a worker has the task, if it did not wait for credit.',
+          'From a publish to the first delivery, including the wait for a free worker.',
           ...percentiles('agenthub_routing_latency_seconds'),
         ),
         lines(
-          'Append to the log',
+          'Task append latency',
           's',
-          'Part of every ack.',
+          'Part of every acknowledgement.',
           ...percentiles('agenthub_log_append_latency_seconds'),
         ),
         lines(
           'Sessions',
           'short',
-          'Connected, and in their time of grace.',
+          'The total includes disconnected sessions in their grace period.',
           {
             expr: 'sum(agenthub_sessions_connected{$of})',
             legend: 'connected',
@@ -95,11 +95,11 @@ export const cluster: Dashboard = {
     {
       title: 'Brokers',
       panels: [
-        lines('Shards owned', 'short', 'Equal to plus or minus one, unless shards were pinned.', {
+        lines('Shards owned', 'short', 'Differs by at most one between brokers, unless shards are pinned.', {
           expr: 'sum by (instance, worker) (agenthub_shards_owned{$of})',
           legend: BROKER,
         }),
-        lines('Brokers that each one hears', 'short', 'If these differ, the network is split.', {
+        lines('Members seen by each broker', 'short', 'Different values indicate a network partition.', {
           expr: 'agenthub_members{$of}',
           legend: BROKER,
         }),
@@ -108,34 +108,44 @@ export const cluster: Dashboard = {
           legend: '{{change}}',
         }),
         lines(
-          'Pauses of shards that change their owner',
+          'Handover pauses',
           's',
-          'On both sides; milliseconds when planned.',
+          'On the old and the new owner. A planned handover takes milliseconds.',
           ...percentiles('agenthub_handover_pause_seconds', 'side'),
         ),
-        lines('Event loop', 'percentunit', 'One core is all that a broker has; above 0.8 it is full.', {
-          expr: 'agenthub_event_loop_utilization{$of}',
-          legend: BROKER,
-        }),
+        lines(
+          'Event loop utilization',
+          'percentunit',
+          'A broker uses one core, and is saturated above 80 %.',
+          {
+            expr: 'agenthub_event_loop_utilization{$of}',
+            legend: BROKER,
+          },
+        ),
         lines('CPU cores', 'short', 'In use by each broker.', {
           expr: 'agenthub_cpu_cores{$of}',
           legend: BROKER,
         }),
-        lines('Memory', 'percentunit', 'Share of the high-water mark, above which publishes are refused.', {
-          expr: 'agenthub_memory_needed_bytes{$of} / agenthub_memory_high_water_bytes{$of}',
-          legend: BROKER,
-        }),
+        lines(
+          'Memory',
+          'percentunit',
+          'Fraction of the high-water mark, above which publishes are refused.',
+          {
+            expr: 'agenthub_memory_needed_bytes{$of} / agenthub_memory_high_water_bytes{$of}',
+            legend: BROKER,
+          },
+        ),
         quiet(
-          lines('Draining', 'short', '1 while a broker is being emptied.', {
+          lines('Draining', 'short', '1 while a broker is draining.', {
             expr: 'agenthub_draining{$of}',
             legend: BROKER,
           }),
         ),
         quiet(
           lines(
-            'Workers that were started again',
+            'Process restarts',
             'short',
-            'They ended by themselves; the log of their pod says why.',
+            'Broker processes that exited unexpectedly. The log of their pod has the reason.',
             {
               expr: 'sum by (instance) (increase(agenthub_worker_restarts_total{$of}[$rate]))',
               legend: '{{instance}}',

@@ -12,7 +12,7 @@ export interface Query {
 /** A panel of a dashboard. */
 export interface Panel {
   readonly title: string;
-  /** What a high or a low value means, for people. */
+  /** The panel's description: what it shows, or how to interpret it. */
   readonly about: string;
   readonly unit: Unit;
   readonly queries: readonly Query[];
@@ -28,35 +28,35 @@ export interface Row {
   readonly panels: readonly Panel[];
 }
 
-/** A dashboard, from which {@link grafana} makes Grafana's own format. */
+/** A dashboard, which {@link toGrafana} converts to Grafana's JSON model. */
 export interface Dashboard {
   readonly uid: string;
   readonly title: string;
   readonly about: string;
-  /** The choices at its top. `$of` stands for their matchers. */
+  /** The dashboard's variables. `$of` stands for their matchers. */
   readonly variables: readonly Variable[];
   readonly rows: readonly Row[];
 }
 
-/** A choice between the values of a label. */
+/** A dashboard variable that selects values of a label. */
 export interface Variable {
   readonly label: string;
   /** A metric that has the label. */
   readonly metric: string;
-  /** Whether several values can be chosen. If so, all are chosen at first. */
+  /** Whether several values can be selected. If so, the default is all. */
   readonly many: boolean;
 }
 
-/** Chooses clusters. A cluster is a job in Prometheus, on Kubernetes together with its namespace. */
+/** Selects clusters. A cluster is a job in Prometheus, on Kubernetes together with its namespace. */
 export const CLUSTER: readonly Variable[] = [
   { label: 'namespace', metric: 'agenthub_shards_owned', many: true },
   { label: 'job', metric: 'agenthub_shards_owned', many: true },
 ];
 
-/** The legend for a line per broker. A pod with several workers has one for each of them. */
+/** The legend for a line per broker. A pod with several processes has one line for each. */
 export const BROKER = '{{instance}} {{worker}}';
 
-/** A panel of lines. */
+/** A time series panel. */
 export function lines(title: string, unit: Unit, about: string, ...queries: Query[]): Panel {
   return { title, unit, about, queries };
 }

@@ -11,15 +11,15 @@ export const nats: Dashboard = {
     {
       title: 'Connections',
       panels: [
-        lines('Connections that stand', 'short', 'Of each broker, by what they are for.', {
+        lines('Open connections', 'short', 'All brokers, by purpose.', {
           expr: 'sum by (connection) (agenthub_nats_connected{$of})',
           legend: '{{connection}}',
         }),
-        lines('Connections lost', 'short', 'Servers that end, or networks.', {
+        lines('Disconnects', 'short', 'Caused by server restarts or network failures.', {
           expr: 'sum by (connection) (increase(agenthub_nats_disconnects_total{$of}[$rate]))',
           legend: '{{connection}}',
         }),
-        lines('Round trip', 's', 'The slowest broker, by connection.', {
+        lines('Round-trip time', 's', 'The slowest broker, by connection.', {
           expr: 'max by (connection) (agenthub_nats_round_trip_seconds{$of})',
           legend: '{{connection}}',
         }),
@@ -49,7 +49,7 @@ export const nats: Dashboard = {
             legend: 'received {{connection}}',
           },
         ),
-        lines('Messages for a task', 'short', 'Falls as batches grow.', {
+        lines('Messages per task', 'short', 'Falls as batches grow.', {
           expr: '(sum(rate(agenthub_nats_sent_messages_total{$of}[$rate])) + sum(rate(agenthub_nats_received_messages_total{$of}[$rate]))) / sum(rate(agenthub_tasks_total{$of,status="accepted"}[$rate]))',
           legend: 'messages',
         }),
@@ -58,35 +58,35 @@ export const nats: Dashboard = {
     {
       title: 'Streams',
       panels: [
-        lines('Streams without a leader', 'short', 'A majority of their servers is gone.', {
+        lines('Streams without a leader', 'short', 'A majority of their servers is down.', {
           expr: 'sum(agenthub_nats_streams_unavailable{$of})',
           legend: 'streams',
         }),
-        lines('Replicas behind', 'short', 'Offline, or not up to date.', {
+        lines('Unhealthy replicas', 'short', 'Offline or lagging.', {
           expr: 'sum(agenthub_nats_replicas_behind{$of})',
           legend: 'replicas',
         }),
-        lines('Lag of replicas', 'short', 'Operations that the slowest one lacks.', {
+        lines('Replica lag', 'short', 'Operations that the slowest replica is behind its leader.', {
           expr: 'max(agenthub_nats_replica_lag_records{$of})',
           legend: 'operations',
         }),
-        lines('Records stored and not applied', 'short', 'Lag of the brokers behind their logs.', {
+        lines('Apply lag', 'short', 'Stored records that the brokers have not applied yet.', {
           expr: 'sum by (instance) (agenthub_log_lag_records{$of})',
           legend: '{{instance}}',
         }),
         lines(
-          'Append of tasks',
+          'Task append latency',
           's',
-          'Until it is stored, on a majority.',
+          'Until a majority of replicas has stored the record.',
           ...percentiles('agenthub_log_append_latency_seconds'),
         ),
         lines(
-          'Append of decisions',
+          'Transition append latency',
           's',
-          'Until it is stored and read.',
+          'Until the record is stored and read back.',
           ...percentiles('agenthub_log_decision_latency_seconds'),
         ),
-        lines('Appends that failed', 'ops', 'By error code; unavailable ones are tried again.', {
+        lines('Failed appends', 'ops', 'By error code; unavailable is retried.', {
           expr: 'sum by (reason) (rate(agenthub_log_append_failures_total{$of}[$rate]))',
           legend: '{{reason}}',
         }),

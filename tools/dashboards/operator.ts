@@ -5,8 +5,7 @@ import type { Dashboard } from './dashboard.ts';
 export const operator: Dashboard = {
   uid: 'agenthub-operator',
   title: 'AgentHub: operator and scaling',
-  about:
-    'How many brokers there are and should be, what was decided, and whether the operator gets its work done.',
+  about: 'Actual and desired broker counts, scaling decisions, and the health of the operator.',
   variables: [{ label: 'namespace', metric: 'agenthub_operator_pool_brokers', many: true }],
   rows: [
     {
@@ -15,66 +14,71 @@ export const operator: Dashboard = {
         lines(
           'Brokers of each pool',
           'short',
-          'Desired and ready; recommended is what the load alone asks for.',
+          'By state. Recommended is the count that the load alone needs.',
           {
             expr: 'sum by (namespace, cluster, pool, state) (agenthub_operator_pool_brokers{$of})',
             legend: '{{cluster}}/{{pool}} {{state}}',
           },
         ),
-        lines('Conditions', 'short', '1: True. Degraded, CapacityStale and ShardHot are bad.', {
-          expr: 'max by (namespace, cluster, condition) (agenthub_operator_condition{$of})',
-          legend: '{{cluster}} {{condition}}',
-        }),
-        lines('Decisions', 'short', 'The Events of the cluster say why.', {
+        lines(
+          'Conditions',
+          'short',
+          '1 means True. Degraded, CapacityStale and ShardHot indicate problems.',
+          {
+            expr: 'max by (namespace, cluster, condition) (agenthub_operator_condition{$of})',
+            legend: '{{cluster}} {{condition}}',
+          },
+        ),
+        lines('Decisions', 'short', 'The Events of the cluster give the reasons.', {
           expr: 'sum by (decision) (increase(agenthub_operator_decisions_total[$rate]))',
           legend: '{{decision}}',
         }),
-        lines('Time that drains have left', 's', 'Below 0 they are overdue.', {
+        lines('Time until drain deadline', 's', 'Negative if a drain is overdue.', {
           expr: 'min by (namespace, cluster, pool) (agenthub_operator_drain_left_seconds{$of})',
           legend: '{{cluster}}/{{pool}}',
         }),
       ],
     },
     {
-      title: 'Its work',
+      title: 'Controller',
       panels: [
-        stat('Operators that lead', 'short', 'Exactly one.', 'sum(agenthub_operator_leading)'),
-        stat('Clusters that wait', 'short', 'To be looked at.', 'sum(agenthub_operator_queue_depth)'),
-        lines('Looks at clusters', 'ops', 'By result.', {
+        stat('Leaders', 'short', 'Should be exactly one.', 'sum(agenthub_operator_leading)'),
+        stat(
+          'Queue depth',
+          'short',
+          'Clusters waiting to be reconciled.',
+          'sum(agenthub_operator_queue_depth)',
+        ),
+        lines('Reconciles', 'ops', 'By result.', {
           expr: 'sum by (result) (rate(agenthub_operator_reconciles_total[$rate]))',
           legend: '{{result}}',
         }),
         lines(
-          'Time of a look',
+          'Reconcile duration',
           's',
           'Mostly waiting for the API server and for brokers.',
           ...percentiles('agenthub_operator_reconcile_seconds'),
         ),
         lines(
-          'Waiting until a look',
+          'Queue wait',
           's',
-          'In the queue.',
+          'Time in the work queue before a reconcile.',
           ...percentiles('agenthub_operator_queue_seconds'),
         ),
         lines(
-          'Drains',
+          'Drain duration',
           's',
-          'From being told until empty, or given up.',
+          'From the request until the broker is drained or the drain is abandoned.',
           ...percentiles('agenthub_operator_drain_seconds'),
         ),
+        lines('API server requests', 'reqps', 'By verb and status; when idle, only for leader election.', {
+          expr: 'sum by (verb, code) (rate(agenthub_operator_api_calls_total[$rate]))',
+          legend: '{{verb}} {{code}}',
+        }),
         lines(
-          'Calls of the API server',
-          'reqps',
-          'By verb and status; at rest there are none but of the lease.',
-          {
-            expr: 'sum by (verb, code) (rate(agenthub_operator_api_calls_total[$rate]))',
-            legend: '{{verb}} {{code}}',
-          },
-        ),
-        lines(
-          'Time of a call',
+          'API server latency',
           's',
-          'Until the API server began to answer.',
+          'Until the API server begins to respond.',
           ...percentiles('agenthub_operator_api_seconds', 'verb'),
         ),
       ],

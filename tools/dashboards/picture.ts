@@ -17,7 +17,7 @@ const WIDTH = 480;
 const HEIGHT = 190;
 const PLOT = { left: 64, right: 12, top: 30, bottom: 52 } as const;
 const HEAD = 44;
-/** The most lines that a panel shows. */
+/** The maximum number of lines in a panel. */
 const MOST = 12;
 /** Colours that people with colour blindness can tell apart (Okabe and Ito, https://jfly.uni-koeln.de/color/). */
 const COLOURS = ['#0072b2', '#d55e00', '#009e73', '#cc79a7', '#e69f00', '#56b4e9', '#000000'];

@@ -5,77 +5,77 @@ import type { Dashboard } from './dashboard.ts';
 export const tasks: Dashboard = {
   uid: 'agenthub-tasks',
   title: 'AgentHub: tasks and mailboxes',
-  about: 'What becomes of tasks by their type, where they wait, and why some are not done.',
+  about: 'Task outcomes by type, backlog, and failures.',
   variables: CLUSTER,
   rows: [
     {
       title: 'By type',
       panels: [
-        lines('Accepted', 'ops', 'The types that come most.', {
+        lines('Accepted', 'ops', 'The ten most published types.', {
           expr: 'topk(10, sum by (task_type) (rate(agenthub_tasks_total{$of,status="accepted"}[$rate])))',
           legend: '{{task_type}}',
         }),
-        lines('Completed', 'ops', 'The types that are done most.', {
+        lines('Completed', 'ops', 'The ten most completed types.', {
           expr: 'topk(10, sum by (task_type) (rate(agenthub_tasks_total{$of,status="completed"}[$rate])))',
           legend: '{{task_type}}',
         }),
-        lines('Processing, 99th percentile', 's', 'The slowest types.', {
+        lines('Processing time, p99', 's', 'The ten slowest types.', {
           expr: 'topk(10, histogram_quantile(0.99, sum by (le, task_type) (rate(agenthub_task_duration_seconds_bucket{$of}[$rate]))))',
           legend: '{{task_type}}',
         }),
-        lines('Failed, expired, cancelled, dead', 'ops', 'Ends that are no completion.', {
+        lines('Failed, expired, cancelled, dead', 'ops', 'Tasks that ended without completing.', {
           expr: 'sum by (task_type, status) (rate(agenthub_tasks_total{$of,status!~"accepted|completed"}[$rate])) > 0',
           legend: '{{task_type}} {{status}}',
         }),
       ],
     },
     {
-      title: 'Waiting',
+      title: 'Backlog',
       panels: [
         lines(
           'Tasks',
           'short',
-          'In mailboxes, with workers, and in mailboxes that nobody is attached to.',
+          'Waiting, leased to workers, and waiting in mailboxes without workers or listeners.',
           { expr: 'sum(agenthub_queued_tasks{$of})', legend: 'waiting' },
           { expr: 'sum(agenthub_active_tasks{$of})', legend: 'with workers' },
           { expr: 'sum(agenthub_unserved_tasks{$of})', legend: 'without an agent' },
         ),
         lines(
-          'Oldest',
+          'Oldest task',
           's',
-          'Grows by a second each second when nobody comes.',
-          { expr: 'max(agenthub_oldest_task_age_seconds{$of})', legend: 'of all' },
+          'Grows steadily if no worker takes the task.',
+          { expr: 'max(agenthub_oldest_task_age_seconds{$of})', legend: 'all' },
           { expr: 'max(agenthub_oldest_unserved_task_age_seconds{$of})', legend: 'without an agent' },
         ),
-        lines('Longest with a worker', 's', 'By type; what hangs grows by a second each second.', {
+        lines('Longest-running task', 's', 'By type. Grows steadily if a task hangs.', {
           expr: 'topk(10, max by (task_type) (agenthub_oldest_held_task_age_seconds{$of}))',
           legend: '{{task_type}}',
         }),
-        lines('Bytes', 'bytes', 'Of all that waits; it is in memory.', {
+        lines('Queued bytes', 'bytes', 'Size of the waiting tasks, which are held in memory.', {
           expr: 'sum(agenthub_queued_bytes{$of})',
           legend: 'queued',
         }),
         lines(
-          'Who could work',
+          'Workers and credit',
           'short',
-          'Attachments, and what workers hold and would still take.',
+          'Attached workers and listeners, and the used and free credit of workers.',
           { expr: 'sum(agenthub_workers{$of})', legend: 'workers' },
           { expr: 'sum(agenthub_listeners{$of})', legend: 'listeners' },
           { expr: 'sum(agenthub_credit{$of,state="used"})', legend: 'credit used' },
           { expr: 'sum(agenthub_credit{$of,state="free"})', legend: 'credit free' },
         ),
-        lines('Hottest shards', 'ops', 'Tasks and results that come; one shard is one core.', {
+        lines('Hottest shards', 'ops', 'Incoming tasks and results. A shard can use at most one core.', {
           expr: 'topk(5, sum by (shard) (rate(agenthub_shard_arrivals_total{$of}[$rate])))',
           legend: '{{shard}}',
         }),
-        lines('Fullest shards', 'short', 'Tasks that they hold.', {
+        lines('Fullest shards', 'short', 'Waiting and leased tasks.', {
           expr: 'topk(5, sum by (shard) (agenthub_shard_queued_tasks{$of}))',
           legend: '{{shard}}',
         }),
         lines(
           'Mailboxes',
           'short',
-          'That hold something or have somebody attached.',
+          'Mailboxes with tasks, workers or listeners.',
           {
             expr: 'sum(agenthub_mailboxes{$of})',
             legend: 'all',
@@ -83,17 +83,17 @@ export const tasks: Dashboard = {
           { expr: 'sum(agenthub_unserved_mailboxes{$of})', legend: 'without an agent' },
         ),
         lines(
-          'End to end',
+          'End-to-end latency',
           's',
-          'From the acceptance of a task until it was settled.',
+          'From the acceptance of a task until it is settled.',
           ...percentiles('agenthub_end_to_end_latency_seconds'),
         ),
       ],
     },
     {
-      title: 'What goes wrong',
+      title: 'Failures',
       panels: [
-        lines('Redeliveries', 'ops', 'Workers die, fail, or run longer than they said.', {
+        lines('Redeliveries', 'ops', 'Caused by workers that crash, fail, or exceed the run time limit.', {
           expr: 'sum(rate(agenthub_redeliveries_total{$of}[$rate]))',
           legend: 'redelivered',
         }),
@@ -102,9 +102,9 @@ export const tasks: Dashboard = {
           legend: '{{reason}}',
         }),
         lines(
-          'Deleted untaken',
+          'Deleted by retention',
           'ops',
-          'Results and dead letters that were too old or too many, by the key that says so.',
+          'Results and dead letters that were too old or too many, by configuration key.',
           {
             expr: 'sum by (limit) (rate(agenthub_discarded_total{$of}[$rate]))',
             legend: '{{limit}}',
@@ -114,11 +114,11 @@ export const tasks: Dashboard = {
           expr: 'sum by (reason) (rate(agenthub_refused_total{$of}[$rate]))',
           legend: '{{reason}}',
         }),
-        lines('Limits met', 'ops', 'By configuration key.', {
+        lines('Limits hit', 'ops', 'By configuration key.', {
           expr: 'sum by (limit) (rate(agenthub_limits_hit_total{$of}[$rate]))',
           legend: '{{limit}}',
         }),
-        lines('Known ids', 'ops', 'Published again; acknowledged, not stored again.', {
+        lines('Duplicates', 'ops', 'Publishes with a duplicate id: acknowledged, but not stored again.', {
           expr: 'sum(rate(agenthub_duplicates_total{$of}[$rate]))',
           legend: 'duplicates',
         }),

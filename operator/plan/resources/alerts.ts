@@ -30,8 +30,9 @@ export const ALERTS: readonly Alert[] = [
     expr: (select) => `${select('up')} == 0`,
     for: '2m',
     severity: 'warning',
-    summary: 'A broker does not answer',
-    description: '{{ $labels.instance }} has not answered for two minutes. Other brokers serve its shards.',
+    summary: 'A broker is down',
+    description:
+      '{{ $labels.instance }} has not responded to scrapes for two minutes. Other brokers serve its shards.',
   },
   {
     alert: 'AgentHubNoBroker',
@@ -39,8 +40,8 @@ export const ALERTS: readonly Alert[] = [
     expr: (select) => `sum ${CLUSTER} (${select('up')}) == 0`,
     for: '1m',
     severity: 'critical',
-    summary: 'No broker answers',
-    description: 'No broker of the cluster has answered for a minute. Agents are not served.',
+    summary: 'All brokers are down',
+    description: 'No broker of the cluster has responded to scrapes for a minute. Agents are not served.',
   },
   {
     alert: 'AgentHubAgentsUnserved',
@@ -48,7 +49,7 @@ export const ALERTS: readonly Alert[] = [
     expr: (select) => `max ${CLUSTER} (${select('agenthub_oldest_unserved_task_age_seconds')}) > 300`,
     for: '5m',
     severity: 'warning',
-    summary: 'Tasks wait for an agent that is not connected',
+    summary: 'Tasks are waiting for an agent that is not connected',
     description:
       'A task has waited for {{ $value | humanizeDuration }} in a mailbox without workers. `agenthub mailboxes` shows which.',
   },
@@ -58,7 +59,7 @@ export const ALERTS: readonly Alert[] = [
     expr: (select) => `max ${CLUSTER} (${select('agenthub_oldest_task_age_seconds')}) > 600`,
     for: '10m',
     severity: 'warning',
-    summary: 'Tasks wait for more than ten minutes',
+    summary: 'Tasks have been waiting for more than ten minutes',
     description:
       'The oldest task has waited for {{ $value | humanizeDuration }}: a mailbox has too few workers. `agenthub mailboxes` shows which.',
   },
@@ -98,7 +99,7 @@ export const ALERTS: readonly Alert[] = [
     severity: 'warning',
     summary: 'Publishes are refused because of a limit',
     description:
-      '{{ $value | humanize }} publishes a second exceed a limit. agenthub_limits_hit_total says which.',
+      '{{ $value | humanize }} publishes per second exceed a limit. agenthub_limits_hit_total shows which.',
   },
   {
     alert: 'AgentHubSessionsRefused',
@@ -108,7 +109,7 @@ export const ALERTS: readonly Alert[] = [
     for: '5m',
     severity: 'warning',
     summary: 'Agents are refused because of a limit',
-    description: 'Sessions or attachments exceed a limit. agenthub_limits_hit_total says which.',
+    description: 'Sessions or attachments exceed a limit. agenthub_limits_hit_total shows which.',
   },
   {
     alert: 'AgentHubCopiesDropped',
@@ -118,7 +119,7 @@ export const ALERTS: readonly Alert[] = [
     severity: 'warning',
     summary: 'A listener is too slow and misses tasks',
     description:
-      '{{ $value | humanize }} copies a second are not sent, because their listener does not read.',
+      '{{ $value | humanize }} copies per second are dropped, because their listener is not reading.',
   },
   {
     alert: 'AgentHubShardWithoutOwner',
@@ -126,7 +127,7 @@ export const ALERTS: readonly Alert[] = [
     expr: (select) => `min ${CLUSTER} (${select('agenthub_shards_unowned')}) > 0`,
     for: '1m',
     severity: 'critical',
-    summary: 'Some shards have no broker',
+    summary: 'Some shards have no owner',
     description:
       '{{ $value }} shards have no owner. Tasks for their mailboxes are accepted, but not delivered.',
   },
@@ -146,9 +147,9 @@ export const ALERTS: readonly Alert[] = [
       `histogram_quantile(0.99, sum by (namespace, service, job, le) (rate(${select('agenthub_log_append_latency_seconds_bucket')}[5m]))) > 0.5`,
     for: '10m',
     severity: 'warning',
-    summary: 'The log is slow',
+    summary: 'Log appends are slow',
     description:
-      'One append in a hundred takes longer than {{ $value | humanizeDuration }}. Every acknowledgement waits for it.',
+      'The p99 append latency is {{ $value | humanizeDuration }}. Every acknowledgement waits for an append.',
   },
   {
     alert: 'AgentHubLogFills',
@@ -157,7 +158,7 @@ export const ALERTS: readonly Alert[] = [
     for: '5m',
     severity: 'warning',
     summary: 'The log is filling up',
-    description: 'It is {{ $value | humanizePercentage }} full. From 75 % on, new tasks are refused.',
+    description: 'The log is {{ $value | humanizePercentage }} full. New tasks are refused above 75 %.',
   },
   {
     alert: 'AgentHubMemoryHigh',
@@ -175,7 +176,7 @@ export const ALERTS: readonly Alert[] = [
     expr: (select) => `${select('agenthub_event_loop_utilization')} > 0.95`,
     for: '10m',
     severity: 'warning',
-    summary: 'A broker is at the limit of its core',
+    summary: 'The event loop of a broker is saturated',
     description: `The event loop of ${BROKER} is busy {{ $value | humanizePercentage }} of the time. A broker uses one core.`,
   },
   {
@@ -185,7 +186,7 @@ export const ALERTS: readonly Alert[] = [
     for: '1m',
     severity: 'critical',
     summary: 'A broker has lost its connection to NATS',
-    description: `${BROKER} has no connection to NATS ({{ $labels.connection }}). It can store nothing, or can not hear other brokers.`,
+    description: `${BROKER} has no connection to NATS ({{ $labels.connection }}). It can not use the log, or can not reach other brokers.`,
   },
   {
     alert: 'AgentHubNatsNoQuorum',
@@ -193,9 +194,9 @@ export const ALERTS: readonly Alert[] = [
     expr: (select) => `max ${CLUSTER} (${select('agenthub_nats_streams_unavailable')}) > 0`,
     for: '1m',
     severity: 'critical',
-    summary: 'Streams in NATS have no leader',
+    summary: 'JetStream streams have no leader',
     description:
-      'At least {{ $value }} streams do not answer, because most of their servers are down. Tasks for their shards are refused.',
+      'At least {{ $value }} streams are unavailable, because a majority of their servers is down. Tasks for their shards are refused.',
   },
   {
     alert: 'AgentHubNatsReplicasBehind',
@@ -205,7 +206,7 @@ export const ALERTS: readonly Alert[] = [
     severity: 'warning',
     summary: 'Replicas of the log are missing',
     description:
-      '{{ $value }} replicas of streams are offline or outdated. The loss of one more server may stop these streams.',
+      '{{ $value }} stream replicas are offline or lagging. The loss of one more server may stop these streams.',
   },
   {
     alert: 'AgentHubCertificateExpires',
@@ -222,7 +223,7 @@ export const ALERTS: readonly Alert[] = [
     expr: (select) => `max(${select('agenthub_operator_leading')} or vector(0)) == 0`,
     for: '5m',
     severity: 'warning',
-    summary: 'No operator is active',
+    summary: 'No operator is the leader',
     description: 'Brokers keep serving, but nothing is scaled, replaced or repaired.',
   },
   {
@@ -232,8 +233,8 @@ export const ALERTS: readonly Alert[] = [
       `sum(rate(${select('agenthub_operator_reconciles_total', 'result!="ok"')}[10m])) by (result) > 0`,
     for: '15m',
     severity: 'warning',
-    summary: 'The operator can not update a cluster',
-    description: 'Its attempts have failed with {{ $labels.result }} for a quarter of an hour.',
+    summary: 'The operator fails to reconcile a cluster',
+    description: 'Reconciles have been failing with {{ $labels.result }} for 15 minutes.',
   },
   {
     alert: 'AgentHubDegraded',
@@ -243,7 +244,7 @@ export const ALERTS: readonly Alert[] = [
     for: '10m',
     severity: 'warning',
     summary: 'A BrokerCluster is degraded',
-    description: '`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` says why.',
+    description: '`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why.',
   },
   {
     alert: 'AgentHubCapacityStale',
@@ -254,7 +255,7 @@ export const ALERTS: readonly Alert[] = [
     severity: 'warning',
     summary: 'A broker does not report its load',
     description:
-      'The operator can not read /capacity of a broker of {{ $labels.cluster }}. Until it can, it removes none.',
+      'The operator can not read /capacity of a broker of {{ $labels.cluster }}. Scale-downs are suspended.',
   },
   {
     alert: 'AgentHubDrainOverdue',
@@ -263,9 +264,9 @@ export const ALERTS: readonly Alert[] = [
       `min by (namespace, cluster, pool) (${select('agenthub_operator_drain_left_seconds')}) < 0`,
     for: '1m',
     severity: 'warning',
-    summary: 'A broker is still being drained after its deadline',
+    summary: 'A drain has passed its deadline',
     description:
-      'A broker of {{ $labels.cluster }} could not hand over everything in time. drain.onTimeout is Hold, so it stays.',
+      'A broker of {{ $labels.cluster }} did not drain in time. drain.onTimeout is Hold, so it is not removed.',
   },
 ];
 

@@ -14,21 +14,21 @@ export const PROCESS_METRICS = {
     type: 'gauge',
     labels: [],
     unit: '',
-    help: 'Share of time in which the event loop was busy, 0 to 1, averaged over about 10 s.',
+    help: 'Fraction of time that the event loop was busy, 0 to 1, averaged over about 10 s.',
   },
   eventLoopDelay: {
     name: 'agenthub_event_loop_delay_seconds',
     type: 'summary',
     labels: ['quantile'],
     unit: 'seconds',
-    help: 'How late timers ran in the last 10 s, or since the last scrape if that was earlier; quantile 1 is the maximum.',
+    help: 'Event loop delay in the last 10 s, or since the last scrape if that was earlier; quantile 1 is the maximum.',
   },
   gcPauses: {
     name: 'nodejs_gc_duration_seconds',
     type: 'histogram',
     labels: ['kind'],
     unit: 'seconds',
-    help: 'Garbage collections by kind: minor, major, incremental or weakcb.',
+    help: 'Garbage collection pauses by kind: minor, major, incremental or weakcb.',
   },
   cpuSeconds: {
     name: 'process_cpu_seconds_total',
@@ -42,7 +42,7 @@ export const PROCESS_METRICS = {
     type: 'gauge',
     labels: [],
     unit: 'seconds',
-    help: 'When the process started, since the Unix epoch.',
+    help: 'Start time of the process since the Unix epoch.',
   },
   resident: {
     name: 'process_resident_memory_bytes',
