@@ -8,7 +8,7 @@ import { clusters } from '../support/cluster.ts';
 import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats-server.ts';
 
-/** Labels of which the configuration says how many values they may have. */
+/** Labels whose number of values is limited by the configuration. */
 const CAPPED_LABELS = ['task_type', 'namespace'];
 /** Labels whose values come from the code or the configuration of the broker, so there are only a few. */
 const OWN_LABELS = [
@@ -42,7 +42,7 @@ async function seriesOf(broker: TestBroker, series: string): Promise<number | un
   return value(await scrape(broker), series);
 }
 
-describe('what a broker of a cluster shows', () => {
+describe('the metrics of a clustered broker', () => {
   const { start } = clusters();
   let server: NatsServer;
   beforeAll(async () => {
@@ -50,11 +50,11 @@ describe('what a broker of a cluster shows', () => {
   });
   afterAll(() => server.remove());
 
-  test('is every metric of the table, and who owns what, and how its connections are', async () => {
+  test('include every defined metric, shard ownership and the NATS connections', async () => {
     const cluster = await start(server, 2, { shards: 4 });
     await until(() => cluster.served.join() === '2,2');
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];
-    // What the other one serves is heard by and by.
+    // The other broker's claims arrive asynchronously.
     await until(async () => (await seriesOf(one, 'agenthub_shards_unowned')) === 0);
     const text = await scrape(one);
     for (const { name, type } of Object.values(METRICS)) expect(text).toContain(`# TYPE ${name} ${type}\n`);
@@ -69,7 +69,7 @@ describe('what a broker of a cluster shows', () => {
     await until(
       async () => (await seriesOf(one, 'agenthub_nats_round_trip_seconds{connection="writing"}'))! > 0,
     );
-    // Both served all shards for a moment, or one gave two of them to the other.
+    // The first broker served all four shards, and then handed two of them over.
     const changes = 'agenthub_ownership_changes_total';
     const taken = (await seriesOf(two, `${changes}{change="taken"}`))!;
     expect(await seriesOf(two, 'agenthub_handover_pause_seconds_count{side="take"}')).toBe(taken);
@@ -83,10 +83,10 @@ describe('what a broker of a cluster shows', () => {
   });
 });
 
-describe('what a broker shows', () => {
+describe('the metrics of a broker', () => {
   const { start } = brokers();
 
-  test('of agents that are not there, credit, sessions and the log', async () => {
+  test('report unserved mailboxes, credit, sessions and the log', async () => {
     const broker = await start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'here', { window: 10 });
@@ -103,7 +103,7 @@ describe('what a broker shows', () => {
     expect(value(text, 'agenthub_log_append_bytes_total')).toBeGreaterThan(0);
     expect(value(text, 'agenthub_session_events_total{event="opened"}')).toBe(1);
 
-    // Once its log knows who has them.
+    // The leases count once they are in the log.
     const held = 'agenthub_oldest_held_task_age_seconds{task_type=""}';
     await until(async () => (await seriesOf(broker, held))! > 0);
 
@@ -116,7 +116,7 @@ describe('what a broker shows', () => {
     again.hangUp();
   });
 
-  test('of connections is all of them, also those that only make calls', async () => {
+  test('count all connections, including those without a session', async () => {
     const broker = await start();
     await broker.call(Broker.method.publish, { tasks: [{ to: 'x' }] });
     expect(await seriesOf(broker, 'agenthub_open_connections')).toBe(1);
@@ -125,7 +125,7 @@ describe('what a broker shows', () => {
     agent.hangUp();
   });
 
-  test('does not grow with the agents and the types of tasks', async () => {
+  test('do not gain series with the number of agents and task types', async () => {
     for (const { labels } of Object.values(METRICS))
       for (const label of labels) expect([...OWN_LABELS, ...CAPPED_LABELS]).toContain(label);
     const broker = await start({ metrics: { taskTypes: 20 } });

@@ -30,7 +30,7 @@ afterEach(async () => {
   await receiver.close();
 });
 
-/** A program of its own, as far as traces go. */
+/** The tracer provider of a separate service. */
 function program(name: string): BasicTracerProvider {
   const exporter = new OTLPTraceExporter({ url: `http://${receiver.address}/v1/traces` });
   const provider = new BasicTracerProvider({
@@ -67,7 +67,7 @@ describe('a request through two brokers', () => {
 
   afterAll(() => server.remove());
 
-  test('is one trace: from who asks, over both of them, to who works, and back', async () => {
+  test('is one trace across the requester, both brokers and the worker', async () => {
     const cluster = await startCluster(server, 2, { shards: 4, tracing: { endpoint: receiver.address } });
     await until(() => cluster.served.join() === '2,2');
     const owner = cluster.ownerOf('clerk')!;
@@ -101,7 +101,7 @@ describe('a request through two brokers', () => {
   });
 });
 
-describe('a broker that is told where traces go', () => {
+describe('a broker with a tracing endpoint', () => {
   const CALLER = { traceId: '4bf92f3577b34da6a3ce929d0e0e4736', spanId: '00f067aa0ba902b7' };
   const metadata = { traceparent: `00-${CALLER.traceId}-${CALLER.spanId}-01`, tracestate: 'vendor=1' };
 
@@ -112,7 +112,7 @@ describe('a broker that is told where traces go', () => {
     return got;
   }
 
-  test('goes on with the trace of a call, and has the task carry it to the worker', async () => {
+  test('continues the trace of a call, and propagates it to the worker in the task', async () => {
     const broker = await start({ tracing: { endpoint: receiver.address } });
     const got = await workOn(broker);
     const tasks = [{ to: 'clerk', type: 'file', headers: { tenant: 'a' } }];
@@ -129,7 +129,7 @@ describe('a broker that is told where traces go', () => {
     });
   });
 
-  test('does so for calls of the event bus, whose tasks have no headers of their own', async () => {
+  test('continues the trace of an event bus call, whose tasks have no headers', async () => {
     const broker = await start({ tracing: { endpoint: receiver.address } });
     const got = await workOn(broker);
     const task = {
@@ -144,7 +144,7 @@ describe('a broker that is told where traces go', () => {
     expect(got[0]!.headers).toMatchObject({ traceparent: `00-${CALLER.traceId}-${publish.spanId}-01` });
   });
 
-  test('leaves a task that names its span as it is', async () => {
+  test('does not change a task that has its own traceparent', async () => {
     const broker = await start({ tracing: { endpoint: receiver.address } });
     const got = await workOn(broker);
     const headers = { traceparent: `00-${CALLER.traceId}-${CALLER.spanId}-01` };
@@ -154,7 +154,7 @@ describe('a broker that is told where traces go', () => {
     expect(got[0]!.headers).toEqual(headers);
   });
 
-  test('acknowledges what a session publishes', async () => {
+  test('traces tasks that are published in a session', async () => {
     const hub = await hubOf(await start({ tracing: { endpoint: receiver.address } }));
     const { id } = await hub.publish({ to: 'clerk', type: 'file' });
     const { outcomes } = await hub.publishBatch([{ to: 'clerk' }, { to: 'clerk' }]);
@@ -163,7 +163,7 @@ describe('a broker that is told where traces go', () => {
     expect(one(spans, 'publish task:file').attributes['messaging.message.id']).toBe(id);
   });
 
-  test('says what was refused, and why', async () => {
+  test('marks the span of a refused publish with the error', async () => {
     const broker = await start({ tracing: { endpoint: receiver.address } });
     const tasks = [
       { to: 'clerk', type: 'file' },
@@ -178,7 +178,7 @@ describe('a broker that is told where traces go', () => {
     ]);
   });
 
-  test('keeps no trace that its caller does not keep, and no more than its share of others', async () => {
+  test("respects the caller's sampling decision, and applies its ratio to new traces", async () => {
     const broker = await start({ tracing: { endpoint: receiver.address, ratio: 0 } });
     const got = await workOn(broker);
     const dropped = { traceparent: `00-${CALLER.traceId}-${CALLER.spanId}-00` };
@@ -188,13 +188,13 @@ describe('a broker that is told where traces go', () => {
     await broker.call(Broker.method.publish, { tasks: [{ to: 'clerk', type: 'c' }] }, kept);
     const spans = await receiver.whenSent(2);
     expect(spans.map(({ name }) => name)).toEqual(['publish task:c', 'deliver task:c']);
-    // Also who works on the others is told that nobody keeps their traces.
+    // The worker also gets the decision not to sample.
     expect(got.map(({ headers }) => headers['traceparent']!.slice(-2))).toEqual(['00', '00', '01']);
   });
 });
 
 describe('a client', () => {
-  test('traces with the provider that its program has registered', async () => {
+  test('traces with the globally registered provider', async () => {
     const broker = await start();
     trace.setGlobalTracerProvider(program('asker'));
     try {
@@ -216,7 +216,7 @@ describe('a client', () => {
     }
   });
 
-  test('whose program has registered none adds nothing to its tasks', async () => {
+  test('adds no headers to its tasks if no provider is registered', async () => {
     const broker = await start();
     const hub = await hubOf(broker);
     const { id } = await hub.publish({ to: 'clerk' });
@@ -224,7 +224,7 @@ describe('a client', () => {
     expect(task!.task!.headers).toEqual({});
   });
 
-  test('says of a task that failed why it did', async () => {
+  test('marks the span of a failed task with the error', async () => {
     const broker = await start();
     const hub = await hubOf(broker, 'clerk');
     await hub.work('clerk', () => {

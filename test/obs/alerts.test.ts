@@ -13,15 +13,15 @@ const ROOT = join(import.meta.dirname, '../..');
 const PROMTOOL = join(ROOT, '.tools/bin/promtool');
 const RULES = join(ROOT, 'charts/agenthub/alerts/agenthub.rules.yaml');
 
-/** What an alert is tried with, a value a minute: when it must not fire yet, when it must, and when all is well. */
+/** The input of an alert test, with one value per minute, for an unhealthy and a healthy system. */
 interface Trial {
   /** Series and their values in promtool's notation. */
   readonly ill: Readonly<Record<string, string>>;
   readonly well: Readonly<Record<string, string>>;
-  /** Minutes after which it must be silent still, and after which it must have fired. */
+  /** The minute at which the alert must not fire yet, and the minute at which it must fire. */
   readonly silent: number;
   readonly firing: number;
-  /** Labels that it must have when it fires, beside its severity. */
+  /** The labels of the firing alert, besides its severity. */
   readonly labels?: Readonly<Record<string, string>>;
 }
 
@@ -29,7 +29,7 @@ const JOB = 'job="agenthub"';
 const B1 = `${JOB},instance="b1"`;
 const B2 = `${JOB},instance="b2"`;
 
-/** A trial of a gauge of two brokers, of which the second is well. */
+/** A case with a gauge of two brokers, of which the second is healthy. */
 function gauge(
   metric: string,
   ill: number,
@@ -45,7 +45,7 @@ function gauge(
   };
 }
 
-/** A trial of a counter that grows by so many a minute. */
+/** A case with a counter that grows at a constant rate. */
 function counter(
   metric: string,
   matchers: string,
@@ -95,11 +95,11 @@ const TRIALS: Readonly<Record<string, Trial>> = {
       [`agenthub_task_duration_seconds_count{${B1},task_type="look-up"}`]: '1000x30',
     },
     well: {
-      // It always takes hours.
+      // This type always takes hours.
       [`agenthub_oldest_held_task_age_seconds{${B1},task_type="research"}`]: '9000+60x30',
       [`agenthub_task_duration_seconds_sum{${B2},task_type="research"}`]: '72000x30',
       [`agenthub_task_duration_seconds_count{${B2},task_type="research"}`]: '4x30',
-      // A broker that has only just begun knows of none.
+      // A broker that has just started has no history.
       [`agenthub_task_duration_seconds_sum{${B1},task_type="research"}`]: '0x30',
       [`agenthub_task_duration_seconds_count{${B1},task_type="research"}`]: '0x30',
     },
@@ -113,7 +113,7 @@ const TRIALS: Readonly<Record<string, Trial>> = {
   AgentHubCopiesDropped: counter('agenthub_listener_copies_dropped_total', '', 5, [8, 14]),
   AgentHubShardWithoutOwner: {
     ill: { [`agenthub_shards_unowned{${B1}}`]: '2x30', [`agenthub_shards_unowned{${B2}}`]: '1x30' },
-    // One that hears nobody believes that nobody serves.
+    // A partitioned broker sees all other shards as unowned.
     well: { [`agenthub_shards_unowned{${B1}}`]: '16x30', [`agenthub_shards_unowned{${B2}}`]: '0x30' },
     silent: 0,
     firing: 2,
@@ -205,7 +205,7 @@ const TRIALS: Readonly<Record<string, Trial>> = {
   },
 };
 
-/** promtool's own document of one trial. Annotations are left to Prometheus, but for the runbook's. */
+/** The promtool unit tests for one case. */
 function testsOf(name: string, { ill, well, silent, firing, labels = {} }: Trial): object[] {
   const series = (values: Trial['ill']): object[] =>
     Object.entries(values).map(([each, run]) => ({ series: each, values: run }));
@@ -250,8 +250,8 @@ async function promtool(...args: string[]): Promise<string> {
   return stdout + stderr;
 }
 
-describe('the rules', () => {
-  test('are what promtool takes, in the chart and for one cluster', async () => {
+describe('the alert rules', () => {
+  test('pass promtool check, both for the chart and for one cluster', async () => {
     const own = join(folder, 'own.yaml');
     const rules = alertRules({
       within: 'namespace="ns",service="hub-brokers"',
@@ -263,7 +263,7 @@ describe('the rules', () => {
     }
   });
 
-  test('are about one cluster only, if they are for one', () => {
+  test('select only their own cluster if they are generated for one', () => {
     for (const { expr } of alertRules({ about: 'brokers', within: 'namespace="ns"' })) {
       const selectors = [...expr.matchAll(/\b(agenthub_\w+|process_\w+|up)\b(\{[^}]*\})?/g)];
       expect(selectors).not.toHaveLength(0);
@@ -271,28 +271,34 @@ describe('the rules', () => {
     }
   });
 
-  test.each(ALERTS.map(({ alert }) => alert))('%s fires when it must, and not before', async (name) => {
-    const trial = TRIALS[name];
-    expect(trial).toBeDefined();
-    const file = join(folder, `${name}.test.yaml`);
-    writeFileSync(
-      file,
-      stringify({ rule_files: [RULES], evaluation_interval: '1m', tests: testsOf(name, trial!) }),
-    );
-    expect(await promtool('test', 'rules', file)).toContain('SUCCESS');
-  });
+  test.each(ALERTS.map(({ alert }) => alert))(
+    '%s fires when its condition has held long enough, and not before',
+    async (name) => {
+      const trial = TRIALS[name];
+      expect(trial).toBeDefined();
+      const file = join(folder, `${name}.test.yaml`);
+      writeFileSync(
+        file,
+        stringify({ rule_files: [RULES], evaluation_interval: '1m', tests: testsOf(name, trial!) }),
+      );
+      expect(await promtool('test', 'rules', file)).toContain('SUCCESS');
+    },
+  );
 });
 
 describe('the runbook', () => {
   const runbook = readFileSync(join(ROOT, 'docs/runbook.md'), 'utf8');
 
-  test.each(ALERTS.map(({ alert }) => alert))('says of %s what it is, means, and what to do', (name) => {
-    const section = runbook.split(/^## /m).find((text) => text.startsWith(`${name}\n`));
-    expect(section).toBeDefined();
-    for (const word of ['**Symptom**', '**Meaning**', '**Check**', '**Fix**'])
-      expect(section).toContain(word);
-    const { groups } = parse(readFileSync(RULES, 'utf8')) as { groups: { rules: AlertRule[] }[] };
-    const rule = groups.flatMap(({ rules }) => rules).find(({ alert }) => alert === name);
-    expect(rule?.annotations['runbook_url']).toBe(`docs/runbook.md#${name.toLowerCase()}`);
-  });
+  test.each(ALERTS.map(({ alert }) => alert))(
+    'has a linked section with symptom, meaning, check and fix for %s',
+    (name) => {
+      const section = runbook.split(/^## /m).find((text) => text.startsWith(`${name}\n`));
+      expect(section).toBeDefined();
+      for (const word of ['**Symptom**', '**Meaning**', '**Check**', '**Fix**'])
+        expect(section).toContain(word);
+      const { groups } = parse(readFileSync(RULES, 'utf8')) as { groups: { rules: AlertRule[] }[] };
+      const rule = groups.flatMap(({ rules }) => rules).find(({ alert }) => alert === name);
+      expect(rule?.annotations['runbook_url']).toBe(`docs/runbook.md#${name.toLowerCase()}`);
+    },
+  );
 });

@@ -19,7 +19,7 @@ import { ServeProcess } from '../support/serve.ts';
 
 const BROKERS = 3;
 const SHARDS = 6;
-/** Long enough for a scrape to see what happens until then. */
+/** Long enough for a scrape to see the state before a broker is declared dead. */
 const DEAD_AFTER = '5s';
 
 interface Ports {
@@ -28,8 +28,8 @@ interface Ports {
 }
 
 /**
- * Three brokers on three NATS servers, one broker by itself that has little memory, one with a certificate, and the figures of an operator,
- * all under load: what Prometheus is to look at.
+ * The targets that Prometheus scrapes, all under load: three brokers on three NATS servers, a standalone broker with
+ * little memory, one with a certificate, and synthetic operator metrics.
  */
 export class Landscape {
   readonly servers: NatsServer[] = [];
@@ -80,12 +80,12 @@ export class Landscape {
     };
   }
 
-  /** The target of one of the three. */
+  /** The target of one of the three clustered brokers. */
   targetOf(index: number): string {
     return `127.0.0.1:${this.#ports[index]!.http}`;
   }
 
-  /** Starts it again, at the same ports. */
+  /** Restarts a broker on the same ports. */
   async revive(index: number): Promise<void> {
     this.brokers[index] = this.#serve(index);
     await this.brokers[index].ready();
@@ -100,7 +100,7 @@ export class Landscape {
     await hub.close({ graceMs: 0 });
   }
 
-  /** The operator has nothing but trouble. */
+  /** Makes the operator metrics report failures. */
   troubleOperator(): void {
     this.#operator.leading = false;
     this.#operator.clusters = [clusterWith('True', 'True', '2026-01-01T00:00:00Z')];
@@ -126,7 +126,7 @@ export class Landscape {
     const broker = new ServeProcess(join(this.#dir, `data-${index}`), [
       ...['--data-log', 'jetstream', '--nats-servers', this.servers.map(({ url }) => url).join(',')],
       ...['--nats-replicas', '3', '--shards', `${SHARDS}`, '--cluster-dead-after-ms', DEAD_AFTER],
-      // So little that there is something to see.
+      // Small limits, so that the test reaches them.
       ...['--nats-max-bytes-per-shard', '100MiB', '--retention-dead-per-mailbox', '50'],
       ...['--grpc-port', `${grpc}`, '--http-port', `${http}`, '--service-name', `b${index}`],
       ...['--limits-mailbox-depth', '150', '--delivery-backoff-initial-ms', '1ms', '--log-level', 'error'],
@@ -188,7 +188,7 @@ export class Landscape {
     this.#work = Promise.all([this.#ask(asker), this.#take(asker), this.#flood(flood), this.#operate()]);
   }
 
-  /** Publishes what goes well, what fails, what is refused, and what nobody wants. */
+  /** Publishes tasks that succeed, fail, are refused, or have no worker. */
   async #ask(hub: Hub): Promise<void> {
     for (let turn = 0; !this.#stopped; turn++) {
       const steady = Array.from({ length: 20 }, () => ({
@@ -218,7 +218,7 @@ export class Landscape {
     }
   }
 
-  /** The broker with little memory refuses all of it, and a second session. */
+  /** Overloads the small broker, which refuses the tasks and a second session. */
   async #flood(hub: Hub): Promise<void> {
     const tasks = Array.from({ length: 500 }, () => ({ to: 'planner', payload: 'w'.repeat(100) }));
     while (!this.#stopped) {
@@ -235,7 +235,7 @@ export class Landscape {
     call.write(create(ClientFrameSchema, { hello: {} }));
   }
 
-  /** A session that is sent more than it reads. */
+  /** Opens a session that reads too slowly. */
   #listenAndNotRead(mailbox: string): void {
     for (const { grpc } of this.#ports) {
       const { client, call } = this.#open(`127.0.0.1:${grpc}`);
@@ -253,7 +253,7 @@ export class Landscape {
     return { client, call: client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize) };
   }
 
-  /** What an operator would have to tell of a cluster that grows, and empties a broker now and then. */
+  /** Synthetic operator metrics for a cluster that scales up and occasionally drains a broker. */
   async #operate(): Promise<void> {
     for (let turn = 0; !this.#stopped; turn++) {
       const drains = turn % 4 < 2;

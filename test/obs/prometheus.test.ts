@@ -12,12 +12,12 @@ import type { Series } from '../support/prometheus.ts';
 import { Prometheus } from '../support/prometheus.ts';
 import { Landscape } from './cluster.ts';
 
-/** Where to draw the dashboards: DRAW=docs/dashboards make obs-test. */
+/** Where to write the dashboard images: DRAW=docs/dashboards make obs-test. */
 const DRAW = process.env['DRAW'];
 const RATE = '10s';
 const BROKERS = [0, 1, 2];
 
-/** A test has no minutes: alerts fire at once, look back for seconds, and some are content with less. */
+/** Lower thresholds. To keep the test short, alerts also fire immediately and use ranges of seconds. */
 const LESS: Readonly<Record<string, readonly [string, string]>> = {
   AgentHubAgentsUnserved: ['> 300', '> 5'],
   AgentHubTasksWait: ['> 600', '> 5'],
@@ -40,13 +40,13 @@ let prometheus: Prometheus;
 let start = 0;
 let end = 0;
 
-/** Waits until that alert fires, or has fired: what causes some of them passes. */
+/** Waits until the alert has fired, even if its cause has already passed. */
 function firing(alert: string): Promise<void> {
   const times = `count_over_time(ALERTS{alertname="${alert}",alertstate="firing"}[10m])`;
   return until(async () => (await prometheus.value(times)) !== undefined);
 }
 
-/** Waits until the expression, of the brokers of the cluster, has that value. */
+/** Waits until a query about the clustered brokers has this value. */
 function becomes(query: string, value: number): Promise<void> {
   return until(async () => (await prometheus.value(query)) === value);
 }
@@ -86,14 +86,14 @@ beforeAll(async () => {
   await firing('AgentHubCertificateExpires');
   land.troubleOperator();
 
-  // A broker dies, and comes back.
+  // A broker crashes and restarts.
   await b2.end('SIGKILL');
   await firing('AgentHubBrokerDown');
   await becomes(owned, 6);
   await land.revive(2);
   await becomes('min(agenthub_shards_owned{job="agenthub"})', 2);
 
-  // One stands still while another one is to have a shard of it.
+  // One broker freezes while one of its shards is being moved to another.
   b1.signal('SIGSTOP');
   await land.move(1, 0);
   await firing('AgentHubHandOverStuck');
@@ -105,7 +105,8 @@ beforeAll(async () => {
     async () => (await prometheus.value('sum(agenthub_ownership_changes_total{change="lost"})'))! > 0,
   );
 
-  // NATS loses one server, then its quorum, then all; without a quorum nobody takes the shards of a broker that dies.
+  // NATS loses one server, then its quorum, then all servers. Without a quorum, the shards of a crashed broker stay
+  // unowned.
   const [n0, n1, n2] = land.servers as [
     (typeof land.servers)[0],
     (typeof land.servers)[0],
@@ -131,7 +132,7 @@ afterAll(async () => {
   await prometheus?.remove();
 }, 60_000);
 
-/** What a panel shows of what there was to see; of one broker, if the dashboard has but one. */
+/** The series of a panel during the run; for one broker if the dashboard shows only one. */
 async function seriesOf(
   { variables }: Dashboard,
   { queries }: Panel,
@@ -152,7 +153,7 @@ async function seriesOf(
 describe.each(DASHBOARDS)('the dashboard $uid', (dashboard) => {
   const panels = dashboard.rows.flatMap((row) => row.panels);
 
-  test.each(panels)('shows $title', async (panel) => {
+  test.each(panels)('has data in the panel $title', async (panel) => {
     const brokers = await Promise.all(BROKERS.map((broker) => seriesOf(dashboard, panel, broker)));
     for (const [index, { legend }] of panel.queries.entries()) {
       const values = brokers
@@ -164,7 +165,7 @@ describe.each(DASHBOARDS)('the dashboard $uid', (dashboard) => {
     }
   });
 
-  test('is drawn, if somebody wants it', async () => {
+  test('renders as an SVG image', async () => {
     const pictures = await Promise.all(
       panels.map(async (panel) => ({ panel, series: await seriesOf(dashboard, panel) })),
     );
@@ -177,7 +178,7 @@ describe.each(DASHBOARDS)('the dashboard $uid', (dashboard) => {
 });
 
 describe('the alerts', () => {
-  test.each(ALERTS.map(({ alert }) => alert))('%s fires when it is so', async (alert) => {
+  test.each(ALERTS.map(({ alert }) => alert))('%s fires in a cluster with faults', async (alert) => {
     expect(await prometheus.fired(start, end)).toContain(alert);
   });
 });

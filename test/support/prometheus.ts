@@ -31,8 +31,7 @@ export class Prometheus {
   private readonly child: ChildProcess;
 
   static async start(options: PrometheusOptions): Promise<Prometheus> {
-    if (!existsSync(BINARY))
-      throw new Error('there is no Prometheus to test with; build it: make prometheus');
+    if (!existsSync(BINARY)) throw new Error('Prometheus not found; build it with: make prometheus');
     const prometheus = new Prometheus(await freePort(), options);
     await until(() => prometheus.ready());
     return prometheus;
@@ -109,7 +108,7 @@ export class Prometheus {
   }
 
   private async ready(): Promise<boolean> {
-    if (this.child.exitCode !== null) throw new Error('Prometheus has ended at its start');
+    if (this.child.exitCode !== null) throw new Error('Prometheus exited during startup');
     return fetch(`${this.url}/-/ready`).then(
       ({ ok }) => ok,
       () => false,

@@ -10,11 +10,11 @@ export interface Moment {
   readonly minute: number;
   /** Tasks per second, in all shards together. */
   readonly load: number;
-  /** Whether the brokers answer the operator. */
+  /** Whether the brokers report their load to the operator. */
   readonly told: boolean;
 }
 
-/** A moment, and the decision made then. */
+/** A moment, and the autoscaler's decision at that time. */
 export interface Decided extends Moment {
   readonly replicas: number;
   /** Tasks per second of the busiest broker. */
@@ -28,9 +28,7 @@ const MINUTE_MS = 60_000;
 /** Decisions per minute, as with `intervalSeconds: 15`. */
 const LOOKS = 4;
 
-/**
- * A day at an office: a slow morning, a busy noon, a burst of two minutes, a broken network, a batch in the evening.
- */
+/** The load of an office day: a slow morning, a busy noon, a two-minute burst, a network outage, an evening batch. */
 export function officeDay(): Moment[] {
   return Array.from({ length: 24 * 60 * LOOKS }, (_, look) => {
     const minute = look / LOOKS;

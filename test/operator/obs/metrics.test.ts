@@ -46,14 +46,14 @@ async function linesOf(metrics: OperatorMetrics): Promise<string[]> {
 }
 
 describe('the metrics of the operator', () => {
-  test('are those of the table, with its types and labels', async () => {
+  test('match their definitions in name and type', async () => {
     const metrics = new OperatorMetrics(() => ({ leading: true, depth: 0, clusters: [] }), clock);
     const types = (await linesOf(metrics)).filter((line) => line.startsWith('# TYPE '));
     const expected = Object.values(OPERATOR_METRICS).map(({ name, type }) => `# TYPE ${name} ${type}`);
     expect(types.toSorted()).toEqual(expected.toSorted());
   });
 
-  test('show what is known of each cluster, and nothing of those that are gone', async () => {
+  test('report the state of each cluster, and omit deleted clusters', async () => {
     const state: { -readonly [K in keyof OperatorState]: OperatorState[K] } = {
       leading: false,
       depth: 2,
@@ -78,7 +78,7 @@ describe('the metrics of the operator', () => {
     expect(after).not.toContain('cluster="hub"');
   });
 
-  test('count decisions, and how long drains took', async () => {
+  test('count decisions and drain durations', async () => {
     const metrics = new OperatorMetrics(() => ({ leading: true, depth: 0, clusters: [] }), clock);
     const events = ['ScalingDown', 'Removing', 'Recovered'].map((reason) => ({
       type: 'Normal' as const,
@@ -99,7 +99,7 @@ describe('the metrics of the operator', () => {
     expect(lines).toContain('agenthub_operator_drain_seconds_sum 120');
   });
 
-  test('count calls of the API server by verb and answer', async () => {
+  test('count API server calls by verb and status', async () => {
     const metrics = new OperatorMetrics(() => ({ leading: true, depth: 0, clusters: [] }), clock);
     metrics.called('list', '200', 3);
     metrics.called('apply', 'none', 30_000);

@@ -1,12 +1,11 @@
 import { describe, expect, test } from '@jest/globals';
+import { STATE_METRICS } from '../../../src/obs/definitions/state.ts';
 import { Exposition } from '../../../src/obs/exposition.ts';
-import type { GaugeName } from '../../../src/obs/exposition.ts';
 import { Histogram } from '../../../src/obs/instruments.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import { NodeProcess } from '../../../src/obs/process.ts';
 import type { ProcessProbe } from '../../../src/obs/process.ts';
 import { METRICS } from '../../../src/obs/metric-definitions.ts';
-import type { MetricName } from '../../../src/obs/metric-definitions.ts';
 import type { Clock } from '../../../src/std/clock.ts';
 
 let now = 1_000_000;
@@ -28,22 +27,10 @@ const probe: ProcessProbe = {
   gcPauses: () => [['minor', new Histogram([1])]],
 };
 
-/** All metrics that the instruments and the process don't give. */
-function watchAll(exposition: Exposition, of: Metrics): void {
-  const counted = new Set([
-    ...Object.keys(of),
-    'messages',
-    'tasks',
-    'taskDuration',
-    'namespaceTasks',
-    'namespaceRefused',
-  ]);
-  for (const name of Object.keys(METRICS) as (GaugeName | MetricName)[]) {
-    if (counted.has(name) || METRICS[name].name.match(/^(process|nodejs)_|_per_second$|_cpu_|event_loop/))
-      continue;
-    const [label] = METRICS[name].labels;
-    exposition.watch({ [name]: () => (label === undefined ? 1 : [['a', 1]]) });
-  }
+/** Adds a source for every metric of the broker's state. */
+function watchAll(exposition: Exposition): void {
+  for (const [name, { labels }] of Object.entries(STATE_METRICS))
+    exposition.watch({ [name]: () => (labels.length === 0 ? 1 : [['a', 1]]) });
 }
 
 function lines(text: string): string[] {
@@ -51,10 +38,10 @@ function lines(text: string): string[] {
 }
 
 describe('the exposition', () => {
-  test('says type and help of every metric of the table, and of no other', async () => {
+  test('has the type and help text of exactly the defined metrics', async () => {
     const metrics = new Metrics({ clock, taskTypes: 2 });
     const exposition = new Exposition(metrics, probe);
-    watchAll(exposition, metrics);
+    watchAll(exposition);
     const text = await exposition.text();
     const types = text.split('\n').filter((line) => line.startsWith('# TYPE '));
     const expected = Object.values(METRICS).map(({ name, type }) => `# TYPE ${name} ${type}`);
@@ -63,7 +50,7 @@ describe('the exposition', () => {
     expect(exposition.contentType).toBe('text/plain; version=0.0.4; charset=utf-8');
   });
 
-  test('keeps the names that users of the first AgentHub know', async () => {
+  test('keeps the metric names of the Go AgentHub', async () => {
     const metrics = new Metrics({ clock, taskTypes: 2 });
     const figures = metrics.taskTypes.of('summarise');
     figures.accepted.add(3);
@@ -79,7 +66,7 @@ describe('the exposition', () => {
     expect(text).toContain('agenthub_task_duration_seconds_count{task_type="summarise"} 2');
   });
 
-  test('shows what was counted, when it is asked and not before', async () => {
+  test('reads the current values at each scrape', async () => {
     const metrics = new Metrics({ clock, taskTypes: 2 });
     const exposition = new Exposition(metrics, probe);
     exposition.watch({ queuedTasks: () => 42 });
@@ -108,7 +95,7 @@ describe('the exposition', () => {
     }
   });
 
-  test('of a process without a broker shows the process, and who was let in', async () => {
+  test('has only process and authentication metrics in the supervisor', async () => {
     const metrics = new Metrics({ clock, taskTypes: 2 });
     metrics.workerRestarts.add();
     metrics.denied.of('permission').add();
@@ -136,7 +123,7 @@ describe('the exposition', () => {
     expect(scrapes.map(lines)).toEqual([expected, expected]);
   });
 
-  test('escapes hostile task types', async () => {
+  test('escapes special characters in task types', async () => {
     const metrics = new Metrics({ clock, taskTypes: 2 });
     metrics.taskTypes.of('a"} 1\nevil 2').accepted.add();
     const text = lines(await new Exposition(metrics).text());
@@ -156,7 +143,7 @@ describe('the exposition', () => {
 });
 
 describe('the rates', () => {
-  test('are per second, and messages are all of them', () => {
+  test('are per second, and the message rate is the sum of the others', () => {
     const metrics = new Metrics({ clock, taskTypes: 2 });
     metrics.taskTypes.of('a').accepted.add(100);
     metrics.taskTypes.of('b').accepted.add(100);
@@ -171,8 +158,8 @@ describe('the rates', () => {
   });
 });
 
-describe('the process', () => {
-  test('is measured in the units that the probe promises', () => {
+describe('NodeProcess', () => {
+  test('reports values in the documented units', () => {
     const process = new NodeProcess(clock);
     try {
       now += 1000;

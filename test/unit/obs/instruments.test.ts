@@ -14,7 +14,7 @@ class SetClock implements Clock {
 }
 
 describe('a histogram', () => {
-  test('counts every value in the first bucket that is not below it', () => {
+  test('counts each value in the first bucket whose bound is not below it', () => {
     fc.assert(
       fc.property(fc.array(fc.double({ min: 0, max: 100, noNaN: true })), (values) => {
         const histogram = new Histogram(LATENCY_BOUNDS);
@@ -36,7 +36,7 @@ describe('a histogram', () => {
     expect(histogram.sum).toBe(150);
   });
 
-  test.each([-5, Number.NaN])('takes %d, as of a clock that was set back, for 0', (value) => {
+  test.each([-5, Number.NaN])('counts %d as 0, as after the clock was set back', (value) => {
     const histogram = new Histogram([1]);
     histogram.observe(value);
     expect([...histogram.cumulative()]).toEqual([1, 1]);
@@ -52,7 +52,7 @@ describe('a histogram', () => {
   });
 });
 
-describe('instruments by label', () => {
+describe('labelled instruments', () => {
   test('are the same for the same value', () => {
     const types = new Labelled(10, () => new Counter());
     expect(types.of('a')).toBe(types.of('a'));
@@ -68,7 +68,7 @@ describe('instruments by label', () => {
     expect(entries.reduce((sum, [, counter]) => sum + counter.value, 0)).toBe(1_000_000);
   });
 
-  test('go on counting the first values on their own', () => {
+  test('keep counting the first values separately after the limit is reached', () => {
     const types = new Labelled(1, () => new Counter());
     types.of('first').add();
     types.of('second').add();
@@ -87,7 +87,7 @@ describe('a rate', () => {
     return { clock, total, rate: new Rate(clock, () => total.value) };
   }
 
-  test('is exact while nothing changes, from the first read on, however often it is read', () => {
+  test('is exact from the first read if it is constant, at any read interval', () => {
     const { clock, total, rate } = setUp();
     for (const step of [1000, 200, 15_000, 100, 60_000]) {
       clock.ms += step;
@@ -96,7 +96,7 @@ describe('a rate', () => {
     }
   });
 
-  test('is never negative, also if what is counted begins anew', () => {
+  test('is not negative after the total is reset', () => {
     const clock = new SetClock();
     let total = 5000;
     const rate = new Rate(clock, () => total);
@@ -105,7 +105,7 @@ describe('a rate', () => {
     expect(rate.perSecond()).toBeCloseTo(100, 6);
   });
 
-  test('is the same for all who read at one moment, and for reads shortly after', () => {
+  test('is the same for reads within 100 ms', () => {
     const { clock, total, rate } = setUp();
     clock.ms += 1000;
     total.add(500);

@@ -2,19 +2,19 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { MemoryInUse } from '../../../src/obs/memory-in-use.ts';
 
-/** A process with 100 of its own, that V8 knows nothing of. */
+/** The memory of a process with no JavaScript heap. */
 function memory(rss: number, external: number) {
   return { rss, heapUsed: 0, heapTotal: 0, external };
 }
 
 describe('memory in use', () => {
-  test('is all that is resident while the process grows', () => {
+  test('equals the RSS while the process grows', () => {
     const inUse = new MemoryInUse();
     for (const external of [0, 50, 200])
       expect(inUse.note(memory(100 + external, external))).toBe(100 + external);
   });
 
-  test('falls when tasks are done, though the allocator keeps what they had', () => {
+  test('falls when tasks complete, although the allocator keeps their memory', () => {
     const inUse = new MemoryInUse();
     inUse.note(memory(100, 0));
     inUse.note(memory(400, 300));
@@ -22,7 +22,7 @@ describe('memory in use', () => {
     expect(inUse.note(memory(400, 290))).toBe(390);
   });
 
-  test('counts what grows outside of V8', () => {
+  test('includes growth outside V8', () => {
     const inUse = new MemoryInUse();
     inUse.note(memory(100, 0));
     inUse.note(memory(400, 300));
@@ -31,7 +31,7 @@ describe('memory in use', () => {
     expect(inUse.note(memory(550, 300))).toBe(550);
   });
 
-  test('is never more than is resident, nor less than what V8 accounts for of it', () => {
+  test('is at most the RSS, and at least the resident memory that V8 accounts for', () => {
     const steps = fc.array(fc.tuple(fc.nat(1000), fc.nat(1000)), { minLength: 1 });
     fc.assert(
       fc.property(steps, (samples) => {

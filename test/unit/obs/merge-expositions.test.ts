@@ -10,7 +10,7 @@ agenthub_sessions 3
 agenthub_credit{state="free"} 7
 `;
 
-test('every sample says where it came from, and keeps its labels and its value', () => {
+test('every merged sample gets a source label, and keeps its labels and value', () => {
   expect(labelled('worker', [['1', PLAIN]])).toBe(`# HELP agenthub_sessions Sessions.
 # TYPE agenthub_sessions gauge
 agenthub_sessions{worker="1"} 3
@@ -20,7 +20,7 @@ agenthub_credit{worker="1",state="free"} 7
 `);
 });
 
-test('the samples of a metric stand together under one head, whoever has them', () => {
+test('the samples of a metric from all sources are grouped under one header', () => {
   const other = '# HELP b B.\n# TYPE b gauge\nb{x="{ }"} 1\n# HELP a A.\n# TYPE a counter\na 2\n';
   const one = '# HELP a A.\n# TYPE a counter\na 1\n';
   expect(
@@ -36,7 +36,7 @@ test('the samples of a metric stand together under one head, whoever has them', 
   );
 });
 
-test('a histogram stays one', () => {
+test('the series of a histogram stay in one metric family', () => {
   const histogram =
     '# HELP h H.\n# TYPE h histogram\nh_bucket{le="1"} 1\nh_bucket{le="+Inf"} 2\nh_sum 3\nh_count 2\n';
   const text = labelled('worker', [
@@ -47,6 +47,6 @@ test('a histogram stays one', () => {
   expect(text).toContain('h_bucket{worker="2",le="+Inf"} 2\nh_sum{worker="2"} 3\nh_count{worker="2"} 2\n');
 });
 
-test('of nobody nothing is said', () => {
+test('merging no sources gives empty text', () => {
   expect(labelled('worker', [])).toBe('');
 });

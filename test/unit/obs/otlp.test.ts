@@ -11,7 +11,7 @@ test.each([
   ['127.0.0.1:4317', 'http://127.0.0.1:4318/v1/traces'],
   ['https://collector:4317', 'https://collector:4318/v1/traces'],
   ['127.0.0.1:4318', undefined],
-])('the collector at %s gets traces over HTTP, at the port for that', async (endpoint, instead) => {
+])('the endpoint %s is exported to over HTTP, on the OTLP/HTTP port', async (endpoint, instead) => {
   const said: object[] = [];
   const logger = { ...silent, info: (fields: object) => said.push(fields) };
   const options = {
@@ -26,7 +26,7 @@ test.each([
   expect(said).toEqual(instead === undefined ? [] : [{ endpoint, instead }]);
 });
 
-test('spans that are lost are warned of once a minute, also after the clock was set back', async () => {
+test('dropped spans are logged once a minute, even after the clock was set back', async () => {
   const collector = createServer((request, response) =>
     request.resume().on('end', () => response.writeHead(400).end()),
   );
@@ -52,7 +52,7 @@ test('spans that are lost are warned of once a minute, also after the clock was 
   collector.close();
 });
 
-test('a broker that stops does not wait for a collector that is silent', async () => {
+test('shutdown does not wait for an unresponsive collector', async () => {
   const collector = createServer();
   await new Promise<void>((resolve) => collector.listen(0, '127.0.0.1', resolve));
   const clock = new VirtualClock();

@@ -12,12 +12,12 @@ function start(): { clock: VirtualClock; metrics: Metrics; latencies: RecentLate
 }
 
 describe('recent latencies', () => {
-  test('are nothing before anything was measured', () => {
+  test('are zero before the first observation', () => {
     const { latencies } = start();
     expect(latencies.read().routing).toEqual({ p50: 0, p90: 0, p99: 0, max: 0, count: 0 });
   });
 
-  test('are in milliseconds, and a value is spread over its bucket', () => {
+  test('are in milliseconds, and are interpolated within a bucket', () => {
     const { metrics, latencies } = start();
     metrics.routing.observe(0.002, 90);
     metrics.routing.observe(0.02, 10);
@@ -31,7 +31,7 @@ describe('recent latencies', () => {
     expect(max).toBeCloseTo(20);
   });
 
-  test('tell minutes from hours, as work may take either', () => {
+  test('distinguish minutes from hours, as tasks may take either', () => {
     const { metrics, latencies } = start();
     metrics.taskTypes.of('write').duration.observe(150);
     expect(latencies.read().processing).toMatchObject({ max: 150_000, count: 1 });
@@ -39,7 +39,7 @@ describe('recent latencies', () => {
     expect(latencies.read().processing).toMatchObject({ max: 5 * 3_600_000, count: 2 });
   });
 
-  test('are never larger than what was measured', () => {
+  test('never exceed the largest observation', () => {
     const { clock, metrics, latencies } = start();
     metrics.endToEnd.observe(1.01, 9);
     clock.advance(3000);
@@ -51,7 +51,7 @@ describe('recent latencies', () => {
     expect(max).toBe(1020);
   });
 
-  test('are those of the last minute only', () => {
+  test('cover only the last minute', () => {
     const { clock, metrics, latencies } = start();
     const pass = (seconds: number): void => {
       for (let second = 0; second < seconds; second += 3) {
@@ -69,7 +69,7 @@ describe('recent latencies', () => {
     expect(latencies.read().append.count).toBe(0);
   });
 
-  test('are those of the last minute again a minute after the clock was set back', () => {
+  test('cover only the last minute again a minute after the clock was set back', () => {
     const { clock, metrics, latencies } = start();
     clock.advance(3_600_000);
     latencies.note();
@@ -83,7 +83,7 @@ describe('recent latencies', () => {
     expect(latencies.read().append.count).toBe(0);
   });
 
-  test('of processing are those of all task types together', () => {
+  test('combine the processing times of all task types', () => {
     const { metrics, latencies } = start();
     metrics.taskTypes.of('a').duration.observe(0.001);
     metrics.taskTypes.of('b').duration.observe(0.1, 2);
