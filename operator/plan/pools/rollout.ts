@@ -36,7 +36,7 @@ export type Rollout =
       readonly reason: string;
       readonly trouble: PodProblem;
     }
-  /** This pod is replaced next. A `broken` pod is replaced without a drain, as it has nothing to hand over. */
+  /** This pod is replaced next. `skipDrain` is set for a broken pod, which has nothing to hand over. */
   | {
       readonly state: 'next';
       readonly updated: number;
