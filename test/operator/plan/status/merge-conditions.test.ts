@@ -1,0 +1,32 @@
+import { describe, expect, test } from '@jest/globals';
+import { mergeConditions } from '../../../../operator/plan/status/merge-conditions.ts';
+import { formatTime } from '../../../../operator/plan/format.ts';
+import { START } from '../support.ts';
+
+describe('mergeConditions', () => {
+  const verdict = { type: 'Available', status: 'True', reason: 'Because', message: 'it is' } as const;
+
+  test('keeps lastTransitionTime if only the reason changes', () => {
+    const [first] = mergeConditions([], [verdict], 1, START);
+    const [second] = mergeConditions([first!], [{ ...verdict, reason: 'Other' }], 2, START + 60_000);
+    expect(second).toEqual({
+      ...verdict,
+      reason: 'Other',
+      observedGeneration: 2,
+      lastTransitionTime: '2026-01-01T00:00:00Z',
+    });
+    const [third] = mergeConditions([second!], [{ ...verdict, status: 'False' }], 2, START + 60_000);
+    expect(third!.lastTransitionTime).toBe('2026-01-01T00:01:00Z');
+  });
+
+  test('keeps the conditions of other controllers', () => {
+    const foreign = {
+      type: 'Audited',
+      status: 'True',
+      reason: 'R',
+      message: 'm',
+      lastTransitionTime: formatTime(START),
+    } as const;
+    expect(mergeConditions([foreign], [verdict], 1, START)).toContainEqual(foreign);
+  });
+});
