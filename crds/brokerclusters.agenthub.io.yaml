@@ -24,7 +24,7 @@ spec:
       schema:
         openAPIV3Schema:
           type: object
-          description: A cluster of AgentHub brokers, with the NATS servers that keep its tasks, that grows, shrinks, heals and updates itself.
+          description: A self-scaling, self-healing cluster of AgentHub brokers, with the NATS servers that store its tasks.
           required:
             - spec
           properties:
@@ -40,13 +40,13 @@ spec:
               type: object
               properties:
                 image:
-                  description: "Image of the brokers. Default: that of the operator when the cluster was created. It is kept then, so an upgrade of the operator restarts no broker."
+                  description: "Image of the brokers. Default: the operator's image when the cluster was created. The cluster keeps that image, so upgrading the operator restarts no broker."
                   type: string
                   minLength: 1
                   maxLength: 512
                 imagePullPolicy:
                   default: IfNotPresent
-                  description: When to pull images.
+                  description: Image pull policy.
                   type: string
                   enum:
                     - Always
@@ -65,17 +65,17 @@ spec:
                     description: Name of a Secret.
                 replicas:
                   default: 3
-                  description: Brokers of the pool without rules; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.
+                  description: Number of brokers in the pool without rules; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.
                   type: integer
                   minimum: 0
                   maximum: 256
                   format: int32
                 shards:
                   default: 16
-                  description: Shards of each pool, and so the most brokers that a pool can use. Can't be changed.
+                  description: Number of shards in each pool, which is also the maximum number of brokers that a pool can use. Immutable.
                   x-kubernetes-validations:
                     - rule: self == oldSelf
-                      message: "can't be changed: the log is laid out by them; make a new BrokerCluster and move agents there"
+                      message: "can't be changed: the layout of the log depends on the shards; create a new BrokerCluster and move agents there"
                   type: integer
                   minimum: 1
                   maximum: 1024
@@ -118,7 +118,7 @@ spec:
                         description: Name of the pool. Its pods are named `<cluster>-<pool>-<number>`.
                       rules:
                         default: []
-                        description: Mailboxes that live in this pool. The first matching rule applies, in the order of pools and rules. The pool without rules takes the rest.
+                        description: Placement rules for the mailboxes of this pool. The first matching rule applies, in the order of pools and rules. The pool without rules takes all other mailboxes.
                         maxItems: 256
                         type: array
                         items:
@@ -141,7 +141,7 @@ spec:
                                 prefix:
                                   type: string
                                   maxLength: 256
-                                  description: Beginning of the ids, such as `agents_`. It can't end with a digit.
+                                  description: Prefix of the ids, such as `agents_`. It can't end with a digit.
                                 first:
                                   type: integer
                                   minimum: 0
@@ -168,7 +168,7 @@ spec:
                               minLength: 1
                               maxLength: 256
                             spread:
-                              description: Number of mailboxes that each matching task type is split into, so that a busy one can use several shards. There is no order between them.
+                              description: Number of partitions of each matching task type, so that a busy type can use several shards. There is no ordering across partitions.
                               type: integer
                               minimum: 1
                               maximum: 256
@@ -188,14 +188,14 @@ spec:
                         format: int32
                       minReplicas:
                         default: 2
-                        description: Fewest brokers with autoscaling.
+                        description: Minimum number of brokers with autoscaling.
                         type: integer
                         minimum: 1
                         maximum: 256
                         format: int32
                       maxReplicas:
                         default: 10
-                        description: Most brokers with autoscaling.
+                        description: Maximum number of brokers with autoscaling.
                         type: integer
                         minimum: 1
                         maximum: 256
@@ -231,7 +231,7 @@ spec:
                               x-kubernetes-int-or-string: true
                               pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                           limits:
-                            description: Limits. A CPU limit makes latencies worse, and is rarely useful.
+                            description: Resource limits. A CPU limit increases latency, and is rarely useful.
                             type: object
                             additionalProperties:
                               description: An amount.
@@ -245,14 +245,14 @@ spec:
                           strict: false
                           nodeSelector: {}
                           tolerations: []
-                        description: Where pods may run.
+                        description: Scheduling constraints of the pods.
                         type: object
                         properties:
                           spread:
                             default:
                               - topology.kubernetes.io/zone
                               - kubernetes.io/hostname
-                            description: Node labels over whose values pods are spread evenly.
+                            description: Node labels (topology keys) over which pods are spread evenly.
                             maxItems: 8
                             type: array
                             items:
@@ -261,7 +261,7 @@ spec:
                               maxLength: 316
                           strict:
                             default: false
-                            description: Whether a pod waits if it can only be placed unevenly.
+                            description: Whether a pod stays pending if it can only be scheduled unevenly.
                             type: boolean
                           nodeSelector:
                             default: {}
@@ -302,13 +302,13 @@ spec:
                         message: the number of brokers of the pool without rules is spec.replicas; set that
                         fieldPath: .replicas
                       - rule: self.name != 'nats'
-                        message: "a pool can't be called nats: the NATS servers of the cluster are; choose another name"
+                        message: "a pool can't be called nats: the cluster's NATS servers use that name; choose another name"
                         fieldPath: .name
                       - rule: self.name != 'default' || self.rules.size() == 0
-                        message: "a pool with rules can't be called default: so brokers call the pool without rules"
+                        message: "a pool with rules can't be called default: brokers use that name for the pool without rules"
                         fieldPath: .name
                       - rule: has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)
-                        message: "shards of a pool can't be changed: its log is laid out by them; make another pool and move the rules there"
+                        message: "shards of a pool can't be changed: the layout of its log depends on them; create another pool and move the rules there"
                         fieldPath: .shards
                 durability:
                   default:
@@ -316,7 +316,7 @@ spec:
                     storage: file
                     sync: interval
                     maxBytesPerShard: 0
-                  description: How safe an acknowledged task is.
+                  description: Durability of acknowledged tasks.
                   type: object
                   properties:
                     replicas:
@@ -326,7 +326,7 @@ spec:
                         - rule: self in [1, 3, 5]
                           message: "must be 1, 3 or 5: an even number survives no more failures"
                         - rule: self >= oldSelf
-                          message: "can't be lowered: acknowledged tasks were promised more; make a new BrokerCluster"
+                          message: "can't be lowered: acknowledged tasks would lose durability; create a new BrokerCluster"
                       type: integer
                       minimum: 1
                       maximum: 5
@@ -336,21 +336,21 @@ spec:
                       description: Where NATS stores the records. Managed servers use up to 85 % of their volume, or 40 % of their memory limit.
                       x-kubernetes-validations:
                         - rule: self == oldSelf
-                          message: "can't be changed: the streams exist; make a new cluster"
+                          message: "can't be changed: the streams already exist; create a new cluster"
                       type: string
                       enum:
                         - file
                         - memory
                     sync:
                       default: interval
-                      description: "When NATS flushes to the device: every second, or before each acknowledgement, which costs throughput. Only `always` survives a power failure; see `status.survives`. With `nats.external`, set it to what those servers do."
+                      description: "When NATS calls fsync: every second, or before each acknowledgement, which reduces throughput. Only `always` survives a power failure; see `status.survives`. With `nats.external`, set it to match those servers."
                       type: string
                       enum:
                         - interval
                         - always
                     maxBytesPerShard:
                       default: 0
-                      description: "Largest size of the log of a shard. 0: no limit but that of NATS. Can be changed later."
+                      description: "Maximum size of the log of a shard. 0: only the limits of NATS apply. Can be changed later."
                       x-kubernetes-int-or-string: true
                       pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                 nats:
@@ -379,19 +379,19 @@ spec:
                     - rule: has(self.managed) != has(self.external)
                       message: choose one of nats.managed and nats.external
                     - rule: has(self.managed) == has(oldSelf.managed)
-                      message: the log can't be moved to other servers by changing this; make a new BrokerCluster and move agents there
+                      message: the log can't be moved to other servers by changing this; create a new BrokerCluster and move agents there
                   type: object
                   properties:
                     managed:
                       description: NATS servers that the operator runs for this cluster.
                       x-kubernetes-validations:
                         - rule: has(self.tls) == has(oldSelf.tls)
-                          message: "can't be changed: servers that encrypt and servers that don't are no cluster; make a new BrokerCluster"
+                          message: "can't be changed: servers with and without TLS can't form one cluster; create a new BrokerCluster"
                           fieldPath: .tls
                       type: object
                       properties:
                         image:
-                          description: "Image of NATS 2.12 or later. Default: that of the operator when the cluster was created."
+                          description: "Image of NATS 2.12 or later. Default: the operator's default NATS image when the cluster was created."
                           type: string
                           minLength: 1
                           maxLength: 512
@@ -402,7 +402,7 @@ spec:
                             - rule: self in [1, 3, 5]
                               message: "must be 1, 3 or 5: an even number survives no more failures"
                             - rule: self == oldSelf
-                              message: "can't be changed: a NATS cluster does not change its size in place; make a new BrokerCluster, and move the tasks there as docs/kubernetes.md says"
+                              message: "can't be changed: a NATS cluster can't be resized in place; create a new BrokerCluster, and move the tasks there as described in docs/kubernetes.md"
                           type: integer
                           minimum: 1
                           maximum: 5
@@ -425,7 +425,7 @@ spec:
                               pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                             storageClassName:
                               default: ""
-                              description: "Storage class. Default: that of Kubernetes."
+                              description: "Storage class. Default: the default storage class of Kubernetes."
                               x-kubernetes-validations:
                                 - rule: self == oldSelf
                                   message: "can't be changed: the volumes exist"
@@ -468,7 +468,7 @@ spec:
                                 x-kubernetes-int-or-string: true
                                 pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                             limits:
-                              description: Limits. A CPU limit makes latencies worse, and is rarely useful.
+                              description: Resource limits. A CPU limit increases latency, and is rarely useful.
                               type: object
                               additionalProperties:
                                 description: An amount.
@@ -482,14 +482,14 @@ spec:
                             strict: false
                             nodeSelector: {}
                             tolerations: []
-                          description: Where pods may run.
+                          description: Scheduling constraints of the pods.
                           type: object
                           properties:
                             spread:
                               default:
                                 - topology.kubernetes.io/zone
                                 - kubernetes.io/hostname
-                              description: Node labels over whose values pods are spread evenly.
+                              description: Node labels (topology keys) over which pods are spread evenly.
                               maxItems: 8
                               type: array
                               items:
@@ -498,7 +498,7 @@ spec:
                                 maxLength: 316
                             strict:
                               default: false
-                              description: Whether a pod waits if it can only be placed unevenly.
+                              description: Whether a pod stays pending if it can only be scheduled unevenly.
                               type: boolean
                             nodeSelector:
                               default: {}
@@ -529,7 +529,7 @@ spec:
                           description: Merged into the pod template of the NATS servers, by the rules of `spec.podTemplate`.
                           x-kubernetes-preserve-unknown-fields: true
                     external:
-                      description: Existing NATS servers. Nobody else may touch the streams of this cluster.
+                      description: Existing NATS servers. No other client may modify the streams of this cluster.
                       x-kubernetes-validations:
                         - rule: "[has(self.credentials), has(self.nkey), has(self.token), has(self.userPassword)].filter(c, c).size() <= 1"
                           message: give at most one of credentials, nkey, token and userPassword
@@ -549,7 +549,7 @@ spec:
                           description: "Prefix of all streams. Default: `<namespace>_<name>` of the cluster, shortened if necessary."
                           x-kubernetes-validations:
                             - rule: self == oldSelf
-                              message: "can't be changed: another prefix is another, empty log"
+                              message: "can't be changed: another prefix would select another, empty log"
                           type: string
                           maxLength: 32
                           pattern: ^[\w-]*$
@@ -614,7 +614,7 @@ spec:
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                           description: Secret with the keys username and password (kubernetes.io/basic-auth).
                         tls:
-                          description: Encrypts the connection to NATS. Can be empty if the certificates are from a public authority.
+                          description: Encrypts the connection to NATS. Can be empty if the certificates are signed by a public CA.
                           type: object
                           properties:
                             ca:
@@ -634,7 +634,7 @@ spec:
                                   maxLength: 253
                               required:
                                 - secretName
-                              description: Authorities that sign the certificates of the servers.
+                              description: CAs that sign the certificates of the servers.
                             certificate:
                               type: string
                               minLength: 1
@@ -642,7 +642,7 @@ spec:
                               pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                               description: "Secret with the keys tls.crt and tls.key: the certificate of the brokers."
                             handshakeFirst:
-                              description: Whether the servers expect TLS before they say anything (`handshake_first` in their configuration).
+                              description: Whether the servers expect the TLS handshake before they send INFO (`handshake_first` in their configuration).
                               type: boolean
                       required:
                         - servers
@@ -673,7 +673,7 @@ spec:
                         - type: Pods
                           value: 1
                           periodSeconds: 60
-                  description: How the number of brokers follows the load.
+                  description: Scales the number of brokers with the load.
                   x-kubernetes-validations:
                     - rule: self.mode == 'Manual' || self.targets.tasksPerSecond + self.targets.agents + self.targets.cpuPercent + self.targets.memoryPercent > 0
                       message: give at least one target that is not 0, or set mode to Manual
@@ -681,7 +681,7 @@ spec:
                   properties:
                     mode:
                       default: Auto
-                      description: "Auto: the operator sets the number of brokers. Recommend: it only writes into the status what it would do. Manual: you set replicas, or use `kubectl scale`."
+                      description: "Auto: the operator sets the number of brokers. Recommend: it only writes its recommendation to the status. Manual: you set replicas, or use `kubectl scale`."
                       type: string
                       enum:
                         - Auto
@@ -733,7 +733,7 @@ spec:
                       format: int32
                     intervalSeconds:
                       default: 15
-                      description: Interval at which brokers are asked for their load. In seconds.
+                      description: Interval at which the load of the brokers is polled. In seconds.
                       type: integer
                       minimum: 5
                       maximum: 300
@@ -754,14 +754,14 @@ spec:
                       properties:
                         stabilizationWindowSeconds:
                           default: 0
-                          description: The smallest number that was needed within this time applies. In seconds.
+                          description: The lowest recommendation within this window applies. In seconds.
                           type: integer
                           minimum: 0
                           maximum: 3600
                           format: int32
                         selectPolicy:
                           default: Max
-                          description: "Which policy applies: the one that allows the most change, the least, or none in this direction."
+                          description: "Which policy applies. Max: the one that allows the largest change. Min: the smallest. Disabled: no scaling in this direction."
                           type: string
                           enum:
                             - Max
@@ -791,7 +791,7 @@ spec:
                                 type: integer
                                 minimum: 1
                                 maximum: 10000
-                                description: How many.
+                                description: Maximum change per period.
                                 format: int32
                               periodSeconds:
                                 type: integer
@@ -816,14 +816,14 @@ spec:
                       properties:
                         stabilizationWindowSeconds:
                           default: 300
-                          description: The largest number that was needed within this time applies. In seconds.
+                          description: The highest recommendation within this window applies. In seconds.
                           type: integer
                           minimum: 0
                           maximum: 3600
                           format: int32
                         selectPolicy:
                           default: Max
-                          description: "Which policy applies: the one that allows the most change, the least, or none in this direction."
+                          description: "Which policy applies. Max: the one that allows the largest change. Min: the smallest. Disabled: no scaling in this direction."
                           type: string
                           enum:
                             - Max
@@ -850,7 +850,7 @@ spec:
                                 type: integer
                                 minimum: 1
                                 maximum: 10000
-                                description: How many.
+                                description: Maximum change per period.
                                 format: int32
                               periodSeconds:
                                 type: integer
@@ -867,7 +867,7 @@ spec:
                     deadlineSeconds: 300
                     onTimeout: Force
                     terminationGracePeriodSeconds: 90
-                  description: How a broker is emptied before it is removed or replaced.
+                  description: How a broker is drained before it is removed or replaced.
                   type: object
                   properties:
                     deadlineSeconds:
@@ -879,14 +879,14 @@ spec:
                       format: int32
                     onTimeout:
                       default: Force
-                      description: "What happens after that. Force: the broker is removed; no task is lost, but unfinished ones are delivered again. Hold: it stays, and a condition says so."
+                      description: "What happens at the deadline. Force: the broker is removed; no task is lost, but unfinished ones are redelivered. Hold: the broker stays, and a condition reports it."
                       type: string
                       enum:
                         - Force
                         - Hold
                     terminationGracePeriodSeconds:
                       default: 90
-                      description: Time for a pod to drain and stop when Kubernetes ends it, for example by `kubectl drain`. In seconds.
+                      description: Time for a pod to drain and stop when Kubernetes terminates it, for example during `kubectl drain`. In seconds.
                       type: integer
                       minimum: 10
                       maximum: 3600
@@ -900,7 +900,7 @@ spec:
                   properties:
                     strategy:
                       default: OneByOne
-                      description: "OneByOne: brokers are drained and replaced one after the other. OnDelete: a broker is replaced when you delete its pod."
+                      description: "OneByOne: brokers are drained and replaced one at a time. OnDelete: a broker is replaced when you delete its pod."
                       type: string
                       enum:
                         - OneByOne
@@ -920,7 +920,7 @@ spec:
                   properties:
                     maxUnavailable:
                       default: 1
-                      description: Brokers of a pool that may be evicted at a time. 0 blocks `kubectl drain`.
+                      description: Maximum number of brokers per pool that may be evicted at a time. 0 blocks `kubectl drain`.
                       type: integer
                       minimum: 0
                       maximum: 256
@@ -969,22 +969,22 @@ spec:
                       type: string
                       maxLength: 253
                     externalTrafficPolicy:
-                      description: Whether traffic from outside stays on the node where it arrives.
+                      description: Whether external traffic stays on the node where it arrives.
                       type: string
                       enum:
                         - Cluster
                         - Local
                     advertise:
                       default: true
-                      description: Whether to direct clients to the broker that owns their mailboxes. Turn it off if they can reach only the Service; brokers then relay.
+                      description: Whether to redirect clients to the broker that owns their mailboxes. Disable it if clients can reach only the Service; brokers then relay.
                       type: boolean
                 tls:
                   description: Encrypts the gRPC and HTTP ports. Changes in the Secrets need no restart.
                   x-kubernetes-validations:
                     - rule: has(self.secretName) != has(self.issuerRef)
-                      message: give one of secretName, a certificate that you have, and issuerRef, one that cert-manager makes
+                      message: give one of secretName (an existing certificate) and issuerRef (a certificate from cert-manager)
                     - rule: has(self.issuerRef) || !has(self.dnsNames) || self.dnsNames.size() == 0
-                      message: dnsNames are for the certificate of issuerRef; that of secretName has its names already
+                      message: dnsNames apply only to issuerRef; the certificate in secretName already has its names
                       fieldPath: .dnsNames
                   type: object
                   properties:
@@ -995,7 +995,7 @@ spec:
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                       description: Secret with the keys tls.crt and tls.key (kubernetes.io/tls). The certificate should name the Service and `*.<cluster>-brokers.<namespace>.svc`.
                     issuerRef:
-                      description: Issuer of cert-manager. The operator requests a certificate for the names of the Services, in the Secret `<cluster>-tls`, and cert-manager renews it.
+                      description: A cert-manager issuer. The operator requests a certificate for the names of the Services, in the Secret `<cluster>-tls`, and cert-manager renews it.
                       type: object
                       properties:
                         name:
@@ -1012,7 +1012,7 @@ spec:
                           maxLength: 63
                         group:
                           default: cert-manager.io
-                          description: API group of the issuer; another one for external issuers.
+                          description: API group of the issuer; change it for external issuers.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -1020,7 +1020,7 @@ spec:
                         - name
                     dnsNames:
                       default: []
-                      description: Further names in that certificate, such as that of a load balancer.
+                      description: Additional DNS names in the issued certificate, such as that of a load balancer.
                       maxItems: 32
                       type: array
                       items:
@@ -1044,17 +1044,17 @@ spec:
                           maxLength: 253
                       required:
                         - secretName
-                      description: Authorities that sign the certificates of agents.
+                      description: CAs that sign the certificates of agents.
                 auth:
                   default:
                     anonymous: false
-                  description: Who is let in.
+                  description: Authentication and authorization.
                   x-kubernetes-validations:
                     - rule: "!(self.anonymous && has(self.tokens))"
-                      message: "anonymous lets everybody in: remove it, or remove tokens"
+                      message: "anonymous admits every client: remove it, or remove tokens"
                       fieldPath: .anonymous
                     - rule: "!(self.anonymous && (has(self.jwt) || has(self.serviceAccounts) || has(self.clientCertificates)))"
-                      message: "anonymous lets everybody in: remove it, or remove jwt, serviceAccounts and clientCertificates"
+                      message: "anonymous admits every client: remove it, or remove jwt, serviceAccounts and clientCertificates"
                       fieldPath: .anonymous
                   type: object
                   properties:
@@ -1079,7 +1079,7 @@ spec:
                           maxLength: 253
                       required:
                         - secretName
-                      description: "Tokens of agents, one a line. Default: the operator creates one, in the Secret `<cluster>-agent-token`, key token."
+                      description: "Tokens of agents, one per line. Default: the operator generates one, in the Secret `<cluster>-agent-token`, key token."
                     adminTokens:
                       type: object
                       properties:
@@ -1097,12 +1097,12 @@ spec:
                           maxLength: 253
                       required:
                         - secretName
-                      description: Tokens of administrators, one a line, besides the one that the operator creates for itself.
+                      description: Tokens of administrators, one per line, in addition to the one that the operator generates for itself.
                     jwt:
-                      description: Accepts agents with a token of an issuer (OIDC, JWT).
+                      description: Accepts agents with a JWT from an issuer (OIDC).
                       x-kubernetes-validations:
                         - rule: has(self.jwks) != has(self.jwksUrl)
-                          message: "say where the keys of the issuer are: give one of jwksUrl and jwks"
+                          message: "the keys of the issuer are required: give one of jwksUrl and jwks"
                         - rule: has(self.jwksUrl) || !has(self.ca)
                           message: ca is for the certificate of jwksUrl; remove it, or give jwksUrl
                           fieldPath: .ca
@@ -1125,7 +1125,7 @@ spec:
                             minLength: 1
                             maxLength: 512
                         jwksUrl:
-                          description: URL of the keys of the issuer. Brokers must be able to reach it.
+                          description: URL of the issuer's JSON Web Key Set. Brokers must be able to reach it.
                           type: string
                           minLength: 1
                           maxLength: 2048
@@ -1165,7 +1165,7 @@ spec:
                               maxLength: 253
                           required:
                             - secretName
-                          description: "Authorities that sign the certificate of jwksUrl. Default: the public ones."
+                          description: "CAs that sign the certificate of jwksUrl. Default: the system root CAs."
                         requiredClaims:
                           description: "Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`. Needs brokers newer than 0.1.0."
                           type: object
@@ -1185,12 +1185,12 @@ spec:
                           maxLength: 253
                         groupsClaim:
                           default: groups
-                          description: "Claim with its groups. Claims may be nested: `realm_access.roles`."
+                          description: "Claim with the groups of the agent. Claims may be nested: `realm_access.roles`."
                           type: string
                           minLength: 1
                           maxLength: 253
                         namespaceClaim:
-                          description: Claim with its namespace in the hub. Without it `namespaces` decides.
+                          description: Claim with the agent's AgentHub namespace. If unset, `namespaces` decides.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -1204,7 +1204,7 @@ spec:
                       required:
                         - issuer
                     serviceAccounts:
-                      description: Accepts pods with the token of their service account. To read the keys of the API server, brokers get a token without any further rights.
+                      description: Accepts pods with the token of their service account. To read the API server's signing keys, brokers get a token without any other permissions.
                       type: object
                       properties:
                         audience:
@@ -1219,12 +1219,12 @@ spec:
                             minLength: 1
                             maxLength: 512
                         issuer:
-                          description: "Issuer of the tokens. Default: the operator asks the API server."
+                          description: "Issuer of the tokens. Default: discovered from the API server."
                           type: string
                           minLength: 1
                           maxLength: 512
                         namespaced:
-                          description: Whether the Kubernetes namespace of an agent is also its namespace in the hub. `default` is the default one.
+                          description: Whether an agent's Kubernetes namespace is also its AgentHub namespace. `default` maps to the default namespace.
                           type: boolean
                         clockSkewSeconds:
                           default: 30
@@ -1239,7 +1239,7 @@ spec:
                       properties:
                         name:
                           default: cn
-                          description: "Which part of a certificate names the agent: the common name, or the first alternative name of that kind."
+                          description: "Which part of a certificate names the agent: the common name, or the first subject alternative name of that type."
                           type: string
                           enum:
                             - cn
@@ -1266,7 +1266,7 @@ spec:
                           maxLength: 253
                       required:
                         - secretName
-                      description: Rules for who may do what, as in docs/access.md. Without them agents may do everything except administer. Changes need no restart.
+                      description: Authorization policy, as in docs/access.md. Without it, agents may do everything except administration. Changes need no restart.
                     namespaces:
                       type: object
                       properties:
@@ -1284,7 +1284,7 @@ spec:
                           maxLength: 253
                       required:
                         - secretName
-                      description: Namespaces of the hub with their members and limits, as in docs/access.md. Changes need no restart.
+                      description: AgentHub namespaces with their members and limits, as in docs/access.md. Changes need no restart.
                 monitoring:
                   default:
                     public: true
@@ -1295,16 +1295,16 @@ spec:
                     prometheusRule:
                       enabled: false
                       labels: {}
-                  description: Monitoring with Prometheus. Dashboards for Grafana are in the chart, one set for all clusters (its value `dashboards`).
+                  description: Monitoring with Prometheus. The chart has Grafana dashboards, one set for all clusters (value `dashboards`).
                   type: object
                   properties:
                     public:
                       default: true
-                      description: Whether `/metrics` and `/capacity` answer without a token.
+                      description: Whether `/metrics` and `/capacity` are served without a token.
                       type: boolean
                     intervalSeconds:
                       default: 30
-                      description: Interval of scrapes. In seconds.
+                      description: Scrape interval. In seconds.
                       type: integer
                       minimum: 5
                       maximum: 600
@@ -1318,7 +1318,7 @@ spec:
                       properties:
                         enabled:
                           default: false
-                          description: Whether to make a ServiceMonitor, if the cluster knows that kind.
+                          description: Whether to create a ServiceMonitor, if its CRD is installed.
                           type: boolean
                         labels:
                           default: {}
@@ -1336,7 +1336,7 @@ spec:
                       properties:
                         enabled:
                           default: false
-                          description: Whether to make a PrometheusRule, if the cluster knows that kind.
+                          description: Whether to create a PrometheusRule, if its CRD is installed.
                           type: boolean
                         labels:
                           default: {}
@@ -1360,7 +1360,7 @@ spec:
                       type: boolean
                     agents:
                       default: []
-                      description: "Who may reach the gRPC port. Empty: everybody."
+                      description: "Peers that may reach the gRPC port. Empty: all."
                       maxItems: 64
                       type: array
                       items:
@@ -1369,7 +1369,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                     http:
                       default: []
-                      description: "Who may reach the HTTP port; Prometheus and the operator must. Empty: everybody."
+                      description: "Peers that may reach the HTTP port; must include Prometheus and the operator. Empty: all."
                       maxItems: 64
                       type: array
                       items:
@@ -1378,7 +1378,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                     egress:
                       default: []
-                      description: "What brokers may call besides DNS, each other, NATS, and the issuers and the collector in the spec. `[{}]`: everything."
+                      description: Egress allowed to brokers besides DNS, other brokers, NATS, and the issuers and the collector in the spec. `[{}]` allows all.
                       maxItems: 64
                       type: array
                       items:
@@ -1387,7 +1387,7 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                 config:
                   default: {}
-                  description: Further configuration of the brokers, as in docs/configuration.md. What the operator sets (addresses, log, NATS, tokens, certificates) can't be changed here. The operator validates it before it replaces any broker.
+                  description: Additional broker configuration, as in docs/configuration.md. Keys that the operator sets (addresses, log, NATS, tokens, certificates) can't be overridden. The operator validates the configuration before it replaces any broker.
                   type: object
                   properties:
                     service:
@@ -1428,7 +1428,7 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                 podTemplate:
                   type: object
-                  description: "Merged into the pod template of all brokers: labels, annotations, environment, sidecars, volumes. Objects are merged, and lists of named items by name (mounts by path); other lists are replaced; null removes a field, if you use `kubectl apply --server-side`: without that, kubectl leaves null out."
+                  description: "Merged into the pod template of all brokers: labels, annotations, environment, sidecars, volumes. Objects are merged, lists of named items are merged by name (mounts by path), and other lists are replaced. null removes a field, but needs `kubectl apply --server-side`: client-side apply drops null values."
                   x-kubernetes-preserve-unknown-fields: true
                 patches:
                   default: []
@@ -1469,16 +1469,16 @@ spec:
                   message: "exactly one pool must have no rules: it takes the mailboxes that no rule matches"
                   fieldPath: .pools
                 - rule: "self.pools.all(p, p.maxReplicas * p.workers <= (has(p.shards) ? p.shards : self.shards))"
-                  message: "maxReplicas of a pool, times its workers, must not be greater than its shards: brokers without a shard would have nothing to do; lower maxReplicas or workers, or give a new cluster more shards"
+                  message: "maxReplicas of a pool, times its workers, must not be greater than its shards: brokers without a shard would be idle; lower maxReplicas or workers, or create a cluster with more shards"
                   fieldPath: .pools
                 - rule: "self.autoscaling.mode == 'Auto' || self.pools.all(p, p.rules.size() > 0 || self.replicas * p.workers <= (has(p.shards) ? p.shards : self.shards))"
-                  message: "replicas, times the workers of the pool, must not be greater than the number of shards: brokers without a shard would have nothing to do"
+                  message: "replicas, times the workers of the pool, must not be greater than the number of shards: brokers without a shard would be idle"
                   fieldPath: .replicas
                 - rule: "!has(self.nats.managed) || self.durability.replicas <= self.nats.managed.servers"
-                  message: "durability.replicas must not be greater than nats.managed.servers: each server keeps one copy; lower the one or raise the other"
+                  message: "durability.replicas must not be greater than nats.managed.servers: each server keeps one copy; lower replicas or raise servers"
                   fieldPath: .durability
                 - rule: "!has(self.auth.clientCertificates) || (has(self.tls) && has(self.tls.clientCa))"
-                  message: "auth.clientCertificates needs tls.clientCa: say which authorities sign the certificates of agents"
+                  message: "auth.clientCertificates needs tls.clientCa: set it to the CAs that sign the certificates of agents"
                   fieldPath: .auth
                 - rule: oldSelf.pools.all(o, o.rules.size() > 0 || self.pools.exists(p, p.name == o.name && p.rules.size() == 0))
                   message: "the pool without rules must stay: move mailboxes by giving other pools rules"
@@ -1487,7 +1487,7 @@ spec:
               type: object
               properties:
                 observedGeneration:
-                  description: "The generation of the spec that this is about; -1: the operator has not seen the cluster yet."
+                  description: The generation of the spec that this status describes; -1 until the operator has seen the cluster.
                   type: integer
                   minimum: -1
                   format: int64
@@ -1523,7 +1523,7 @@ spec:
                   description: Broker pods of the pool without rules, for the scale subresource.
                   format: int64
                 selector:
-                  description: Labels of these pods, for the scale subresource.
+                  description: Label selector of the pods of the pool without rules, for the scale subresource.
                   type: string
                 agents:
                   type: integer
@@ -1539,7 +1539,7 @@ spec:
                   description: Load of the busiest broker, as of the last change of this status.
                   type: string
                 endpoint:
-                  description: Where agents connect to, within the cluster.
+                  description: Address at which agents inside Kubernetes connect.
                   type: string
                 natsReady:
                   description: Ready and desired NATS servers.
@@ -1572,24 +1572,24 @@ spec:
                   format: date-time
                   description: Start of the update that is in progress.
                 placement:
-                  description: The placement rules that the brokers go by, of a cluster with several pools.
+                  description: The placement rules in effect, in a cluster with several pools.
                   type: object
                   properties:
                     version:
                       type: integer
                       minimum: 0
-                      description: "Their version: how often they were changed."
+                      description: Version of the rules; incremented by every change.
                       format: int64
                     rules:
                       type: integer
                       minimum: 0
-                      description: How many there are.
+                      description: Number of rules.
                       format: int64
                   required:
                     - version
                     - rules
                 pools:
-                  description: Each pool.
+                  description: Status of each pool.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - name
@@ -1629,11 +1629,11 @@ spec:
                           recommended:
                             type: integer
                             minimum: 0
-                            description: Brokers needed for the load, before windows and rates apply.
+                            description: Brokers needed for the load, before stabilization windows and policies apply.
                             format: int64
                           reason:
                             type: string
-                            description: Why there are this many brokers.
+                            description: Reason for the current number of brokers.
                           metrics:
                             description: The load at the last change.
                             type: array
@@ -1645,27 +1645,27 @@ spec:
                                   description: tasksPerSecond, agents, cpu or memory.
                                 current:
                                   type: string
-                                  description: What it is.
+                                  description: Current value.
                                 target:
                                   type: string
                                   description: Target per broker.
                                 replicas:
                                   type: integer
                                   minimum: 0
-                                  description: Brokers that it needs.
+                                  description: Number of brokers that this metric needs.
                                   format: int64
                               required:
                                 - name
                                 - current
                                 - target
                                 - replicas
-                              description: One target, and the brokers that it needs.
+                              description: One scaling metric.
                           lastScaleTime:
                             type: string
                             format: date-time
                             description: When the number of brokers was last changed.
                           recommendations:
-                            description: Recent needs, for the stabilisation windows.
+                            description: Recent recommendations, for the stabilization windows.
                             type: array
                             items:
                               type: object
@@ -1673,18 +1673,18 @@ spec:
                                 time:
                                   type: string
                                   format: date-time
-                                  description: When.
+                                  description: Time of the recommendation.
                                 replicas:
                                   type: integer
                                   minimum: 0
-                                  description: Brokers that were needed.
+                                  description: Recommended number of brokers.
                                   format: int64
                               required:
                                 - time
                                 - replicas
-                              description: One of them.
+                              description: One recommendation.
                           changes:
-                            description: The last changes of the number of brokers, newest last.
+                            description: Recent changes of the number of brokers, newest last.
                             type: array
                             items:
                               type: object
@@ -1692,7 +1692,7 @@ spec:
                                 time:
                                   type: string
                                   format: date-time
-                                  description: When.
+                                  description: Time of the change.
                                 from:
                                   type: integer
                                   minimum: 0
@@ -1701,11 +1701,11 @@ spec:
                                 to:
                                   type: integer
                                   minimum: 0
-                                  description: Brokers after.
+                                  description: Brokers after the change.
                                   format: int64
                                 reason:
                                   type: string
-                                  description: Why.
+                                  description: Reason for the change.
                               required:
                                 - time
                                 - from
@@ -1721,7 +1721,7 @@ spec:
                         properties:
                           pod:
                             type: string
-                            description: The pod that is being emptied.
+                            description: The pod that is being drained.
                           uid:
                             type: string
                             description: UID of that pod.
@@ -1730,7 +1730,7 @@ spec:
                             enum:
                               - ScaleDown
                               - Update
-                            description: Why it is being emptied.
+                            description: Reason for the drain.
                           since:
                             type: string
                             format: date-time
@@ -1742,12 +1742,12 @@ spec:
                           initial:
                             type: integer
                             minimum: 0
-                            description: Shards and sessions that it had at first.
+                            description: Shards and sessions that the broker had when the drain started.
                             format: int64
                           shards:
                             type: integer
                             minimum: 0
-                            description: Shards that it still owns.
+                            description: Shards that the broker still owns.
                             format: int64
                           sessions:
                             type: integer
@@ -1757,7 +1757,7 @@ spec:
                           leases:
                             type: integer
                             minimum: 0
-                            description: Tasks that its workers still hold.
+                            description: Tasks that the broker's workers still hold.
                             format: int64
                           estimatedSeconds:
                             type: integer
@@ -1770,7 +1770,7 @@ spec:
                           - cause
                           - since
                           - deadline
-                        description: The broker that is being emptied.
+                        description: The drain in progress.
                     required:
                       - name
                       - replicas
@@ -1806,16 +1806,16 @@ spec:
                       lastTransitionTime:
                         type: string
                         format: date-time
-                        description: When status last changed.
+                        description: When the status of the condition last changed.
                       reason:
                         type: string
                         minLength: 1
                         maxLength: 1024
-                        description: Reason in one word, for programs.
+                        description: Machine-readable reason.
                       message:
                         type: string
                         maxLength: 32768
-                        description: Reason, and what to do, for people.
+                        description: Human-readable reason, and what to do.
                     required:
                       - type
                       - status
@@ -1828,7 +1828,7 @@ spec:
                 observedGeneration: -1
           x-kubernetes-validations:
             - rule: self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z][-a-z0-9]*$')
-              message: "the name must be of at most 30 lower-case letters, digits and hyphens and begin with a letter: it begins the names of pods and Services"
+              message: "the name must have at most 30 lower-case letters, digits and hyphens and begin with a letter: it prefixes the names of pods and Services"
       subresources:
         status: {}
         scale:

@@ -18,13 +18,13 @@ const schema = z.object({
   AGENTHUB_OPERATOR_HTTP_PORT: z.coerce.number().int().min(0).max(65_535).default(8081),
   /** Default: every address. */
   AGENTHUB_OPERATOR_HTTP_HOST: z.string().min(1).default(''),
-  /** How many clusters may be worked on at the same time. */
+  /** Maximum number of concurrent reconciliations. */
   AGENTHUB_OPERATOR_WORKERS: z.coerce.number().int().min(1).max(64).default(32),
-  /** Whether nodes may be read, to give up pods whose node is gone. */
+  /** Whether nodes may be read, to force-delete pods on lost nodes. */
   AGENTHUB_OPERATOR_WATCH_NODES: flag.default(true),
-  /** Whether to update the CustomResourceDefinition of BrokerCluster at the start. */
+  /** Whether to update the CustomResourceDefinition of BrokerCluster at startup. */
   AGENTHUB_OPERATOR_MANAGE_DEFINITION: flag.default(false),
-  /** The address of the API server, which Kubernetes tells every pod. */
+  /** The address of the API server, which Kubernetes sets in every pod. */
   KUBERNETES_SERVICE_HOST: z.string().default(''),
   /** Name of the pod that the operator runs in. */
   POD_NAME: z.string().min(1).default('agenthub-operator'),
@@ -40,7 +40,7 @@ export interface OperatorConfig {
   readonly workers: number;
   readonly nodes: boolean;
   readonly manageDefinition: boolean;
-  /** Whether pods have IPv6 addresses, and perhaps no others. */
+  /** Whether pods have IPv6 addresses, possibly without IPv4. */
   readonly ipv6: boolean;
   readonly podName: string;
 }

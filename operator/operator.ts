@@ -16,7 +16,7 @@ import type { Kube } from './kube/kube.ts';
 import type { OperatorMetrics } from './obs/metrics.ts';
 import type { BrokerClient } from './controller/broker-client.ts';
 
-/** The parts of an {@link Operator}. */
+/** The dependencies of an {@link Operator}. */
 export interface OperatorParts {
   readonly kube: Kube;
   readonly pods: BrokerClient;
@@ -27,7 +27,7 @@ export interface OperatorParts {
   readonly metrics?: OperatorMetrics | undefined;
 }
 
-/** The whole operator. It competes for leadership, and works while it is the leader. */
+/** Assembles the operator. It takes part in leader election, and reconciles clusters while it is the leader. */
 export class Operator {
   readonly #caches: Caches;
   readonly #controller: Controller;
@@ -87,7 +87,7 @@ export class Operator {
       lease: config.lease,
       identity: `${config.podName}_${random.token(4)}`,
       lead: () => {
-        // First, as the status of a cluster may have fields that only the new definition knows.
+        // Update the CRD first, because a cluster's status may have fields that only the new CRD declares.
         const defined = config.manageDefinition ? definition.start() : Promise.resolve();
         void defined.then(() => {
           if (this.leading) this.#controller.start();
@@ -100,12 +100,12 @@ export class Operator {
     });
   }
 
-  /** Whether the caches are complete, so that it can lead. */
+  /** Whether the caches are synced, so that the operator can lead. */
   get ready(): boolean {
     return this.#ready;
   }
 
-  /** Whether it is the leader. */
+  /** Whether this operator is the leader. */
   get leading(): boolean {
     return this.#elector.leading;
   }
@@ -128,7 +128,7 @@ export class Operator {
     this.#elector.start();
   }
 
-  /** Ends its work, and lets another operator lead. */
+  /** Stops reconciling, and releases the lease. */
   async stop(): Promise<void> {
     this.#stopped = true;
     await this.#elector.stop();

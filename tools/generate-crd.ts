@@ -9,8 +9,8 @@ const INTRODUCTION = `# BrokerCluster
 
 <!-- Written by tools/generate-crd.ts from operator/api; make generate writes it again. -->
 
-A cluster of brokers on Kubernetes, \`agenthub.io/v1alpha1\`. \`kubectl explain brokercluster.spec\` says the same. All
-of the spec may be left out:
+Reference of the custom resource for a cluster of brokers, \`agenthub.io/v1alpha1\`. \`kubectl explain brokercluster.spec\`
+shows the same descriptions. Every field of the spec is optional:
 
 \`\`\`yaml
 apiVersion: agenthub.io/v1alpha1
@@ -20,7 +20,7 @@ metadata:
 spec: {}
 \`\`\`
 
-A field in brackets is a list, one with \`*\` a map. What is below the heading of a field is a part of it.`;
+In field paths, \`[]\` marks the items of a list.`;
 
 interface Row {
   readonly path: string;
@@ -80,7 +80,7 @@ function table(rows: readonly Row[], withDefaults: boolean): string {
   ].join('\n');
 }
 
-/** The rules of the API server, with the messages of their violations. */
+/** The CEL validation rules, as table rows with their messages. */
 function* rules(path: string, schema: StructuralSchema): Generator<string> {
   for (const { message, messageExpression } of (schema['x-kubernetes-validations'] ?? []) as {
     message?: string;
@@ -104,8 +104,8 @@ const page = [
   INTRODUCTION,
   '## Spec',
   ...sections,
-  '## What is refused',
-  'The API server refuses an object that breaks one of these, with this message.',
+  '## Validation rules',
+  'The API server rejects an object that violates one of these rules, with the message shown.',
   `| field | message |\n|---|---|\n${[...rules('spec', spec)].join('\n')}`,
   '## Status',
   table([...fields('', status)], false),

@@ -41,8 +41,8 @@ export interface BrokerCluster {
 }
 
 /**
- * Reads a BrokerCluster, and fills in the defaults of its spec. Fields that this version does not know are dropped. A
- * status that can't be read is ignored, as everything in it can be found out again.
+ * Validates a BrokerCluster, and fills in the defaults of its spec. Unknown fields are dropped. An invalid status is
+ * ignored, because all of it can be observed again.
  *
  * @throws HubError `invalid`, with the name of the field.
  */

@@ -72,26 +72,26 @@ export function brokerClusterCrd(): object {
   };
 }
 
-/** The schema of the whole object, for the definition and the reference. */
+/** The schema of the whole object, for the CRD and the reference page. */
 export function objectSchema(): StructuralSchema {
   return {
     type: 'object',
     description:
-      'A cluster of AgentHub brokers, with the NATS servers that keep its tasks, that grows, shrinks, heals and updates itself.',
+      'A self-scaling, self-healing cluster of AgentHub brokers, with the NATS servers that store its tasks.',
     required: ['spec'],
     properties: {
       apiVersion: { type: 'string', description: `Always ${API_VERSION}.` },
       kind: { type: 'string', description: `Always ${KIND}.` },
       metadata: { type: 'object' },
       spec: structural(specSchema),
-      // Without this default, tools take a cluster that the operator has not seen yet for ready:
+      // Without this default, kstatus tools treat a cluster that the operator has not seen yet as ready:
       // https://github.com/kubernetes-sigs/cli-utils/tree/master/pkg/kstatus
       status: { ...structural(statusSchema), default: { observedGeneration: -1 } },
     },
     'x-kubernetes-validations': [
       {
         rule: `self.metadata.name.size() <= ${MAX_NAME} && self.metadata.name.matches('^[a-z][-a-z0-9]*$')`,
-        message: `the name must be of at most ${MAX_NAME} lower-case letters, digits and hyphens and begin with a letter: it begins the names of pods and Services`,
+        message: `the name must have at most ${MAX_NAME} lower-case letters, digits and hyphens and begin with a letter: it prefixes the names of pods and Services`,
       },
     ],
   };
@@ -106,7 +106,7 @@ function structural(schema: z.ZodType): StructuralSchema {
   return rest as StructuralSchema;
 }
 
-/** Changes what a CRD must not contain, or expresses differently. */
+/** Rewrites JSON Schema constructs that a CRD forbids or expresses differently. */
 function rewrite(zod: z.core.$ZodType, json: StructuralSchema): void {
   const def = (zod as z.core.$ZodTypes)._zod.def;
   if (def.type === 'object' && def.catchall !== undefined) {

@@ -9,7 +9,7 @@ export interface OwnerReference {
   readonly blockOwnerDeletion?: boolean;
 }
 
-/** Who has set which fields, as recorded by the API server. */
+/** The fields that one manager has set, as recorded by the API server. */
 export interface ManagedFields {
   readonly manager?: string;
   readonly operation?: string;
@@ -29,7 +29,7 @@ export interface ObjectMeta {
   readonly uid?: string;
   /** The version of the object. Later versions are larger decimal numbers. */
   readonly resourceVersion?: string;
-  /** Rises with every change of the spec. */
+  /** Incremented by every change of the spec. */
   readonly generation?: number;
   /** RFC 3339. */
   readonly creationTimestamp?: string;

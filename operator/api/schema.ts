@@ -9,7 +9,7 @@ declare module 'zod' {
   }
 }
 
-/** A rule in CEL, with the message for people who break it. */
+/** A CEL validation rule, with the message for a violation. */
 export interface Rule {
   readonly rule: string;
   readonly message?: string;
@@ -35,7 +35,7 @@ export function section<S extends z.core.$ZodLooseShape>(shape: S, description: 
   return schema.default(() => schema.parse({}) as never).describe(description);
 }
 
-/** An object that is passed on to Kubernetes as it is. */
+/** An object that is passed to Kubernetes unchanged. */
 export function passedOn(description: string) {
   return z.looseObject({}).describe(description);
 }

@@ -17,16 +17,16 @@ const drain = section(
       .enum(['Force', 'Hold'])
       .default('Force')
       .describe(
-        'What happens after that. Force: the broker is removed; no task is lost, but unfinished ones are delivered again. Hold: it stays, and a condition says so.',
+        'What happens at the deadline. Force: the broker is removed; no task is lost, but unfinished ones are redelivered. Hold: the broker stays, and a condition reports it.',
       ),
     terminationGracePeriodSeconds: seconds(
       10,
       3600,
       90,
-      'Time for a pod to drain and stop when Kubernetes ends it, for example by `kubectl drain`.',
+      'Time for a pod to drain and stop when Kubernetes terminates it, for example during `kubectl drain`.',
     ),
   },
-  'How a broker is emptied before it is removed or replaced.',
+  'How a broker is drained before it is removed or replaced.',
 );
 
 const service = section(
@@ -42,12 +42,12 @@ const service = section(
     externalTrafficPolicy: z
       .enum(['Cluster', 'Local'])
       .optional()
-      .describe('Whether traffic from outside stays on the node where it arrives.'),
+      .describe('Whether external traffic stays on the node where it arrives.'),
     advertise: z
       .boolean()
       .default(true)
       .describe(
-        'Whether to direct clients to the broker that owns their mailboxes. Turn it off if they can reach only the Service; brokers then relay.',
+        'Whether to redirect clients to the broker that owns their mailboxes. Disable it if clients can reach only the Service; brokers then relay.',
       ),
   },
   'The Service through which agents reach the cluster.',
@@ -56,10 +56,7 @@ const service = section(
 const monitored = (what: string) =>
   section(
     {
-      enabled: z
-        .boolean()
-        .default(false)
-        .describe(`Whether to make a ${what}, if the cluster knows that kind.`),
+      enabled: z.boolean().default(false).describe(`Whether to create a ${what}, if its CRD is installed.`),
       labels: names('Labels by which Prometheus selects it.'),
     },
     `${what} for this cluster.`,
@@ -67,12 +64,15 @@ const monitored = (what: string) =>
 
 const monitoring = section(
   {
-    public: z.boolean().default(true).describe('Whether `/metrics` and `/capacity` answer without a token.'),
-    intervalSeconds: seconds(5, 600, 30, 'Interval of scrapes.'),
+    public: z
+      .boolean()
+      .default(true)
+      .describe('Whether `/metrics` and `/capacity` are served without a token.'),
+    intervalSeconds: seconds(5, 600, 30, 'Scrape interval.'),
     serviceMonitor: monitored('ServiceMonitor'),
     prometheusRule: monitored('PrometheusRule'),
   },
-  'Monitoring with Prometheus. Dashboards for Grafana are in the chart, one set for all clusters (its value `dashboards`).',
+  'Monitoring with Prometheus. The chart has Grafana dashboards, one set for all clusters (value `dashboards`).',
 );
 
 const networkPolicy = section(
@@ -82,18 +82,18 @@ const networkPolicy = section(
       .array(passedOn('A peer, as in a NetworkPolicy.'))
       .max(64)
       .default([])
-      .describe('Who may reach the gRPC port. Empty: everybody.'),
+      .describe('Peers that may reach the gRPC port. Empty: all.'),
     http: z
       .array(passedOn('A peer, as in a NetworkPolicy.'))
       .max(64)
       .default([])
-      .describe('Who may reach the HTTP port; Prometheus and the operator must. Empty: everybody.'),
+      .describe('Peers that may reach the HTTP port; must include Prometheus and the operator. Empty: all.'),
     egress: z
       .array(passedOn('A rule of `egress`, as in a NetworkPolicy.'))
       .max(64)
       .default([])
       .describe(
-        'What brokers may call besides DNS, each other, NATS, and the issuers and the collector in the spec. `[{}]`: everything.',
+        'Egress allowed to brokers besides DNS, other brokers, NATS, and the issuers and the collector in the spec. `[{}]` allows all.',
       ),
   },
   'Network access to and from the cluster. Only brokers can reach NATS.',
@@ -105,12 +105,12 @@ const config = section(
       ['service', 'grpc', 'log', 'limits', 'session', 'delivery', 'retention', 'metrics', 'tracing'] as const
     ).map((name) => [name, passedOn(`Keys of the section \`${name}\`.`).optional()] as const),
   ),
-  "Further configuration of the brokers, as in docs/configuration.md. What the operator sets (addresses, log, NATS, tokens, certificates) can't be changed here. The operator validates it before it replaces any broker.",
+  "Additional broker configuration, as in docs/configuration.md. Keys that the operator sets (addresses, log, NATS, tokens, certificates) can't be overridden. The operator validates the configuration before it replaces any broker.",
 );
 
 /**
- * Kinds that anybody who may write BrokerClusters may usually write, too. The kinds of the Prometheus Operator are not
- * among them, because they could make Prometheus send its token to anybody.
+ * Kinds that users who may write BrokerClusters can usually write too. The Prometheus Operator's kinds are excluded,
+ * because a patch could make Prometheus send its token to any address.
  */
 const PATCHED = [
   'StatefulSet',
@@ -140,12 +140,12 @@ export const specSchema = ruled(
         .max(512)
         .optional()
         .describe(
-          'Image of the brokers. Default: that of the operator when the cluster was created. It is kept then, so an upgrade of the operator restarts no broker.',
+          "Image of the brokers. Default: the operator's image when the cluster was created. The cluster keeps that image, so upgrading the operator restarts no broker.",
         ),
       imagePullPolicy: z
         .enum(['Always', 'IfNotPresent', 'Never'])
         .default('IfNotPresent')
-        .describe('When to pull images.'),
+        .describe('Image pull policy.'),
       imagePullSecrets: z
         .array(objectName('Name of a Secret.'))
         .max(16)
@@ -157,7 +157,7 @@ export const specSchema = ruled(
         .max(MAX_REPLICAS)
         .default(3)
         .describe(
-          'Brokers of the pool without rules; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.',
+          'Number of brokers in the pool without rules; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.',
         ),
       shards: fixed(
         z
@@ -165,8 +165,10 @@ export const specSchema = ruled(
           .min(1)
           .max(MAX_SHARDS)
           .default(16)
-          .describe("Shards of each pool, and so the most brokers that a pool can use. Can't be changed."),
-        'the log is laid out by them; make a new BrokerCluster and move agents there',
+          .describe(
+            'Number of shards in each pool, which is also the maximum number of brokers that a pool can use. Immutable.',
+          ),
+        'the layout of the log depends on the shards; create a new BrokerCluster and move agents there',
       ),
       pools: z
         .array(pool)
@@ -185,7 +187,7 @@ export const specSchema = ruled(
             .enum(['OneByOne', 'OnDelete'])
             .default('OneByOne')
             .describe(
-              'OneByOne: brokers are drained and replaced one after the other. OnDelete: a broker is replaced when you delete its pod.',
+              'OneByOne: brokers are drained and replaced one at a time. OnDelete: a broker is replaced when you delete its pod.',
             ),
           progressDeadlineSeconds: seconds(
             30,
@@ -203,7 +205,9 @@ export const specSchema = ruled(
             .min(0)
             .max(MAX_REPLICAS)
             .default(1)
-            .describe('Brokers of a pool that may be evicted at a time. 0 blocks `kubectl drain`.'),
+            .describe(
+              'Maximum number of brokers per pool that may be evicted at a time. 0 blocks `kubectl drain`.',
+            ),
         },
         'The PodDisruptionBudget of each pool.',
       ),
@@ -214,7 +218,7 @@ export const specSchema = ruled(
       networkPolicy,
       config,
       podTemplate: passedOn(
-        'Merged into the pod template of all brokers: labels, annotations, environment, sidecars, volumes. Objects are merged, and lists of named items by name (mounts by path); other lists are replaced; null removes a field, if you use `kubectl apply --server-side`: without that, kubectl leaves null out.',
+        'Merged into the pod template of all brokers: labels, annotations, environment, sidecars, volumes. Objects are merged, lists of named items are merged by name (mounts by path), and other lists are replaced. null removes a field, but needs `kubectl apply --server-side`: client-side apply drops null values.',
       ).optional(),
       patches: z
         .array(patch)
@@ -236,25 +240,25 @@ export const specSchema = ruled(
   {
     rule: 'self.pools.all(p, p.maxReplicas * p.workers <= (has(p.shards) ? p.shards : self.shards))',
     message:
-      'maxReplicas of a pool, times its workers, must not be greater than its shards: brokers without a shard would have nothing to do; lower maxReplicas or workers, or give a new cluster more shards',
+      'maxReplicas of a pool, times its workers, must not be greater than its shards: brokers without a shard would be idle; lower maxReplicas or workers, or create a cluster with more shards',
     fieldPath: '.pools',
   },
   {
     rule: "self.autoscaling.mode == 'Auto' || self.pools.all(p, p.rules.size() > 0 || self.replicas * p.workers <= (has(p.shards) ? p.shards : self.shards))",
     message:
-      'replicas, times the workers of the pool, must not be greater than the number of shards: brokers without a shard would have nothing to do',
+      'replicas, times the workers of the pool, must not be greater than the number of shards: brokers without a shard would be idle',
     fieldPath: '.replicas',
   },
   {
     rule: '!has(self.nats.managed) || self.durability.replicas <= self.nats.managed.servers',
     message:
-      'durability.replicas must not be greater than nats.managed.servers: each server keeps one copy; lower the one or raise the other',
+      'durability.replicas must not be greater than nats.managed.servers: each server keeps one copy; lower replicas or raise servers',
     fieldPath: '.durability',
   },
   {
     rule: '!has(self.auth.clientCertificates) || (has(self.tls) && has(self.tls.clientCa))',
     message:
-      'auth.clientCertificates needs tls.clientCa: say which authorities sign the certificates of agents',
+      'auth.clientCertificates needs tls.clientCa: set it to the CAs that sign the certificates of agents',
     fieldPath: '.auth',
   },
   {

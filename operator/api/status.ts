@@ -13,65 +13,68 @@ export const conditionSchema = z
       .min(0)
       .optional()
       .describe('Generation of the spec that the condition refers to.'),
-    lastTransitionTime: time('When status last changed.'),
-    reason: z.string().min(1).max(1024).describe('Reason in one word, for programs.'),
-    message: z.string().max(32_768).describe('Reason, and what to do, for people.'),
+    lastTransitionTime: time('When the status of the condition last changed.'),
+    reason: z.string().min(1).max(1024).describe('Machine-readable reason.'),
+    message: z.string().max(32_768).describe('Human-readable reason, and what to do.'),
   })
   .describe('One condition.');
 
 const metric = z
   .object({
     name: z.string().describe('tasksPerSecond, agents, cpu or memory.'),
-    current: z.string().describe('What it is.'),
+    current: z.string().describe('Current value.'),
     target: z.string().describe('Target per broker.'),
-    replicas: count('Brokers that it needs.'),
+    replicas: count('Number of brokers that this metric needs.'),
   })
-  .describe('One target, and the brokers that it needs.');
+  .describe('One scaling metric.');
 
 const scaling = z
   .object({
-    recommended: count('Brokers needed for the load, before windows and rates apply.'),
-    reason: z.string().describe('Why there are this many brokers.'),
+    recommended: count('Brokers needed for the load, before stabilization windows and policies apply.'),
+    reason: z.string().describe('Reason for the current number of brokers.'),
     metrics: z.array(metric).optional().describe('The load at the last change.'),
     lastScaleTime: time('When the number of brokers was last changed.').optional(),
     recommendations: z
       .array(
         z
-          .object({ time: time('When.'), replicas: count('Brokers that were needed.') })
-          .describe('One of them.'),
+          .object({
+            time: time('Time of the recommendation.'),
+            replicas: count('Recommended number of brokers.'),
+          })
+          .describe('One recommendation.'),
       )
       .optional()
-      .describe('Recent needs, for the stabilisation windows.'),
+      .describe('Recent recommendations, for the stabilization windows.'),
     changes: z
       .array(
         z
           .object({
-            time: time('When.'),
+            time: time('Time of the change.'),
             from: count('Brokers before the change.'),
-            to: count('Brokers after.'),
-            reason: z.string().describe('Why.'),
+            to: count('Brokers after the change.'),
+            reason: z.string().describe('Reason for the change.'),
           })
           .describe('One change.'),
       )
       .optional()
-      .describe('The last changes of the number of brokers, newest last.'),
+      .describe('Recent changes of the number of brokers, newest last.'),
   })
   .describe('The state of autoscaling.');
 
 const draining = z
   .object({
-    pod: z.string().describe('The pod that is being emptied.'),
+    pod: z.string().describe('The pod that is being drained.'),
     uid: z.string().describe('UID of that pod.'),
-    cause: z.enum(['ScaleDown', 'Update']).describe('Why it is being emptied.'),
+    cause: z.enum(['ScaleDown', 'Update']).describe('Reason for the drain.'),
     since: time('Start of the drain.'),
     deadline: time('Deadline of the drain.'),
-    initial: count('Shards and sessions that it had at first.').optional(),
-    shards: count('Shards that it still owns.').optional(),
+    initial: count('Shards and sessions that the broker had when the drain started.').optional(),
+    shards: count('Shards that the broker still owns.').optional(),
     sessions: count('Sessions that are still connected.').optional(),
-    leases: count('Tasks that its workers still hold.').optional(),
+    leases: count("Tasks that the broker's workers still hold.").optional(),
     estimatedSeconds: count('Estimated time left.').optional(),
   })
-  .describe('The broker that is being emptied.');
+  .describe('The drain in progress.');
 
 const poolStatus = z
   .object({
@@ -93,7 +96,7 @@ const failure = z
 const podNames = (description: string) =>
   z.array(z.string().describe('Name of a pod.')).optional().describe(description);
 
-/** The status: what the operator has found, and what it is doing. */
+/** The status of a BrokerCluster. */
 export const statusSchema = z
   .object({
     observedGeneration: z
@@ -101,7 +104,7 @@ export const statusSchema = z
       .min(-1)
       .optional()
       .describe(
-        'The generation of the spec that this is about; -1: the operator has not seen the cluster yet.',
+        'The generation of the spec that this status describes; -1 until the operator has seen the cluster.',
       ),
     phase: z
       .enum([
@@ -121,11 +124,14 @@ export const statusSchema = z
     brokers: count('Broker pods, of all pools.').optional(),
     desiredBrokers: count('Desired brokers, of all pools.').optional(),
     replicas: count('Broker pods of the pool without rules, for the scale subresource.').optional(),
-    selector: z.string().optional().describe('Labels of these pods, for the scale subresource.'),
+    selector: z
+      .string()
+      .optional()
+      .describe('Label selector of the pods of the pool without rules, for the scale subresource.'),
     agents: count('Connected agents, as of the last change of this status.').optional(),
     tasksPerSecond: count('Tasks accepted per second, as of the last change of this status.').optional(),
     load: z.string().optional().describe('Load of the busiest broker, as of the last change of this status.'),
-    endpoint: z.string().optional().describe('Where agents connect to, within the cluster.'),
+    endpoint: z.string().optional().describe('Address at which agents inside Kubernetes connect.'),
     natsReady: z.string().optional().describe('Ready and desired NATS servers.'),
     survives: z
       .array(failure)
@@ -138,15 +144,15 @@ export const statusSchema = z
     updateStartTime: time('Start of the update that is in progress.').optional(),
     placement: z
       .object({
-        version: count('Their version: how often they were changed.'),
-        rules: count('How many there are.'),
+        version: count('Version of the rules; incremented by every change.'),
+        rules: count('Number of rules.'),
       })
       .optional()
-      .describe('The placement rules that the brokers go by, of a cluster with several pools.'),
+      .describe('The placement rules in effect, in a cluster with several pools.'),
     pools: z
       .array(poolStatus)
       .optional()
-      .describe('Each pool.')
+      .describe('Status of each pool.')
       .meta({ 'x-kubernetes-list-type': 'map', 'x-kubernetes-list-map-keys': ['name'] }),
     conditions: z
       .array(conditionSchema)
@@ -160,7 +166,7 @@ export const statusSchema = z
 export type BrokerClusterStatus = Readonly<z.output<typeof statusSchema>>;
 /** The status of one pool. */
 export type PoolStatus = Readonly<z.output<typeof poolStatus>>;
-/** What is remembered about autoscaling. */
+/** The persisted state of autoscaling. */
 export type ScalingStatus = Readonly<z.output<typeof scaling>>;
 /** A drain that is in progress. */
 export type DrainingStatus = Readonly<z.output<typeof draining>>;

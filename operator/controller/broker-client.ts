@@ -19,20 +19,20 @@ export interface PodAddress {
   readonly tls?: { readonly ca: string | undefined; readonly serverName: string } | undefined;
 }
 
-/** Calls of brokers. Every failure is a HubError. */
+/** Calls the HTTP API of broker pods. Every failure is a HubError. */
 export interface BrokerClient {
   capacity(pod: PodAddress, signal: AbortSignal): Promise<Capacity>;
-  /** The progress of its drain. */
+  /** Returns the progress of the broker's drain. */
   drainStatus(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer>;
   /** Starts a drain, unless one is in progress. */
   drain(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer>;
   /** Cancels a drain, if there is one. */
   undrain(pod: PodAddress, signal: AbortSignal): Promise<DrainAnswer>;
-  /** What the broker knows about pools and placement. */
+  /** Returns the broker's view of pools and placement. */
   placement(pod: PodAddress, signal: AbortSignal): Promise<PlacementDocument>;
   /**
-   * Replaces the placement rules of this version. Fails with `aborted` if there are later ones, `invalid` if they are
-   * refused.
+   * Replaces the placement rules if their version matches. Fails with `aborted` if the broker has a later version, and
+   * with `invalid` if it rejects the rules.
    */
   place(pod: PodAddress, rules: PlacementRules, signal: AbortSignal): Promise<PlacementDocument>;
 }
@@ -94,7 +94,7 @@ export class HttpBrokerClient implements BrokerClient {
     };
     return new Promise((resolve, reject) => {
       const fail = (error: unknown): void => {
-        const late = `no answer within ${this.#timeoutMs / 1000} s`;
+        const late = `no response within ${this.#timeoutMs / 1000} s`;
         const said = timeout.aborted ? late : toHubError(error).message;
         reject(new HubError('unavailable', `${what}: ${said}`, { cause: error }));
       };
@@ -104,7 +104,7 @@ export class HttpBrokerClient implements BrokerClient {
         response.on('error', fail);
         response.on('data', (part: string) => {
           text += part;
-          if (text.length > MAX_BODY_BYTES) response.destroy(new Error('the answer is too large'));
+          if (text.length > MAX_BODY_BYTES) response.destroy(new Error('the response is too large'));
         });
         response.on('end', () => {
           const { statusCode = 0 } = response;
@@ -120,9 +120,9 @@ export class HttpBrokerClient implements BrokerClient {
                 ...options,
                 servername: tls.serverName,
                 ...(tls.ca === undefined ? {} : { ca: tls.ca }),
-                // If the Secret has no authority, the certificate itself is trusted.
+                // If the Secret has no CA, the certificate itself is trusted.
                 allowPartialTrustChain: true,
-                // The pod is called by its address. It is enough that its certificate is the one in the Secret.
+                // The pod is called by IP address, so only the certificate chain is verified, against the Secret.
                 checkServerIdentity: () => undefined,
               },
               receive,
@@ -146,7 +146,7 @@ function refused(what: string, status: number, text: string): HubError {
   try {
     said = (JSON.parse(text) as { error?: { message?: string } }).error?.message ?? said;
   } catch {
-    // The answer is not from a broker.
+    // The response is not from a broker.
   }
   return new HubError(CODES[status] ?? 'unavailable', `${what}: HTTP ${status}: ${said}`);
 }
@@ -155,7 +155,7 @@ function readDrain(text: string): DrainAnswer {
   const value = JSON.parse(text) as Partial<DrainAnswer>;
   const { state, sessions, activeTasks } = value;
   if (state !== 'serving' && state !== 'draining' && state !== 'drained') {
-    throw new HubError('invalid', 'GET /drain: the answer has no state that is known');
+    throw new HubError('invalid', 'GET /drain: the response has no known state');
   }
   return { state, sessions: Number(sessions ?? 0), activeTasks: Number(activeTasks ?? 0) };
 }

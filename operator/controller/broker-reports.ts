@@ -3,20 +3,20 @@ import { toHubError } from '../../src/std/errors.ts';
 import type { BrokerAnswers } from '../plan/pod-view.ts';
 import type { PodAddress, BrokerClient } from './broker-client.ts';
 
-/** A pod to ask. */
+/** A broker pod to poll. */
 export interface Asked {
   readonly uid: string;
   readonly address: PodAddress;
 }
 
-/** A pod is not asked again within this time, in milliseconds, however often things change. */
+/** Minimum interval between polls of a pod, however often the cluster changes. */
 const RESTING_MS = 1500;
 
 interface Known extends BrokerAnswers {
   readonly askedAt: number;
 }
 
-/** The last answers of the brokers. Asks again when they are no longer recent. */
+/** Caches each broker's capacity and drain status, and polls again when they are stale. */
 export class BrokerReportCache {
   readonly #pods: BrokerClient;
   readonly #clock: Clock;
@@ -29,8 +29,8 @@ export class BrokerReportCache {
   }
 
   /**
-   * Asks all pods of a cluster at the same time, and forgets pods that are not in the list. Never rejects: if a pod
-   * does not answer, its last answer stays, together with the failure.
+   * Polls all pods of a cluster concurrently, and evicts pods that are not in the list. Never rejects: a pod that does
+   * not respond keeps its last report, together with the failure.
    */
   async ask(
     cluster: string,
@@ -46,7 +46,7 @@ export class BrokerReportCache {
     return known;
   }
 
-  /** Lets the pod be asked again at once, because its answer is about to change. */
+  /** Invalidates a pod's report, which is about to change. */
   expire(cluster: string, uid: string): void {
     const known = this.#known.get(cluster);
     const answer = known?.get(uid);
@@ -54,7 +54,7 @@ export class BrokerReportCache {
       this.#known.set(cluster, new Map([...known!, [uid, { ...answer, askedAt: -Infinity }]]));
   }
 
-  /** Forgets a cluster that is gone. */
+  /** Evicts a deleted cluster. */
   forget(cluster: string): void {
     this.#known.delete(cluster);
   }

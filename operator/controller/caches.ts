@@ -13,7 +13,7 @@ import type { PodObject } from '../plan/pod-view.ts';
 import { AUTOSCALER, BROKER_CLUSTER, CHILDREN, OPTIONAL, POD } from './kinds.ts';
 import type { AutoscalerObject, BrokerClusterObject } from './kinds.ts';
 
-/** The parts of {@link Caches}. */
+/** Options of {@link Caches}. */
 export interface CachesOptions {
   readonly kube: Kube;
   readonly clock: Clock;
@@ -21,7 +21,7 @@ export interface CachesOptions {
   readonly logger: Logger;
   /** Watch only this namespace; undefined: all. */
   readonly namespace?: string | undefined;
-  /** Called when something has changed that concerns the cluster with this key. */
+  /** Called with the key of the cluster that a change affects. */
   readonly changed: (key: string) => void;
 }
 
@@ -33,7 +33,7 @@ const DISCOVERY_MS = 60_000;
 /** An index by the key of the cluster in an object's label. */
 const CLUSTER = 'cluster';
 
-/** Copies of everything that the operator watches. Reports which cluster a change concerns. */
+/** The informers of all kinds that the operator watches. Maps each change to the affected cluster. */
 export class Caches {
   readonly clusters: Informer<BrokerClusterObject>;
   readonly #pods: Informer<PodObject>;
@@ -77,7 +77,7 @@ export class Caches {
     return this.#all().find(({ failure }) => failure !== undefined)?.failure;
   }
 
-  /** The cache of a kind of child object; `undefined` if Kubernetes does not have this kind. */
+  /** The cache of a kind of child object; `undefined` if the API server does not serve this kind. */
   childrenOf(kind: string): Informer<KubeObject> | undefined {
     return this.#children.get(kind);
   }
@@ -87,7 +87,7 @@ export class Caches {
     return [...this.#children.values()].flatMap((informer) => informer.ownedBy(uid));
   }
 
-  /** What is left of a deleted cluster with the same name, but another uid. */
+  /** The remaining children of a deleted cluster with the same name, but another UID. */
   formerOf({ namespace, name, uid }: BrokerCluster['metadata']): readonly KubeObject[] {
     return [...this.#children.values()]
       .flatMap((informer) => informer.by(CLUSTER, keyOf({ namespace, name })))
@@ -119,7 +119,7 @@ export class Caches {
 
   #addChildren(type: KubeType): Informer<KubeObject> {
     const informer = this.#informer(type, OURS, (error) => {
-      // The kind was uninstalled. From now on `#discover` looks for it.
+      // The CRD was uninstalled. `#discover` notices if it returns.
       if (!OPTIONAL.includes(type) || !isNotFound(error)) return;
       informer.stop();
       this.#children.delete(type.kind);
@@ -154,7 +154,7 @@ export class Caches {
     });
   }
 
-  /** Watches kinds that may be installed later than the operator, as soon as they are there. */
+  /** Starts watching optional kinds as soon as their CRDs are installed. */
   async #discover(): Promise<void> {
     const { kube, clock, logger } = this.#options;
     for (const type of OPTIONAL) {
@@ -163,10 +163,7 @@ export class Caches {
         if (!(await kube.serves(type)) || this.#stopped) continue;
         this.#addChildren(type).start();
       } catch (error) {
-        logger.debug(
-          { error, kind: type.kind },
-          'can not tell whether that kind is there; asking again later',
-        );
+        logger.debug({ error, kind: type.kind }, 'API discovery failed; retrying later');
       }
     }
     if (!this.#stopped) this.#discovery = clock.after(DISCOVERY_MS, () => void this.#discover());

@@ -6,27 +6,27 @@ import { WorkQueue } from '../kube/workqueue.ts';
 
 /** What to do next with a key. */
 export type Result =
-  /** The key is gone: forget it. */
+  /** The object was deleted: forget its key. */
   | { readonly next: 'never' }
-  /** Reconcile it again after this time, if nothing happens earlier. `failure`: why nothing could be done. */
+  /** Requeue after this time, unless a change comes first. `failure` says why the key was not reconciled. */
   | { readonly next: 'later'; readonly afterMs: number; readonly failure?: ErrorCode };
 
-/** The parts of a {@link Controller}. */
+/** Options of a {@link Controller}. */
 export interface ControllerOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** Brings what the key names into its desired state. When it rejects, it is retried with a growing delay. */
+  /** Reconciles the object with this key. A rejection is retried with exponential backoff. */
   readonly reconcile: (key: string, signal: AbortSignal) => Promise<Result>;
-  /** How many keys may be worked on at the same time. Default: 4. */
+  /** Maximum number of concurrent reconciliations. Default: 4. */
   readonly workers?: number;
-  /** Called when a key is taken up that has waited for so long. */
+  /** Called when a key is taken from the queue, with the time that it waited. */
   readonly waited?: ((ms: number) => void) | undefined;
   /** Called with every result: `ok`, or the code of the error. */
   readonly reconciled?: ((outcome: string, tookMs: number) => void) | undefined;
 }
 
-/** Works on keys when they are due, while it is started. A key is never worked on twice at the same time. */
+/** Reconciles keys when they are due. A key is never reconciled twice concurrently. */
 export class Controller {
   readonly #options: ControllerOptions;
   readonly #queue: WorkQueue;
@@ -40,24 +40,23 @@ export class Controller {
     this.#queue = new WorkQueue({ random, taken: waited });
   }
 
-  /** Number of keys that are ready to be worked on. */
+  /** Number of keys that are ready to be reconciled. */
   get depth(): number {
     return this.#queue.depth;
   }
 
-  /** Something that concerns the key has changed. */
+  /** Queues a key for immediate reconciliation. */
   enqueue(key: string): void {
     this.#queue.add(key, this.#options.clock.now());
     this.#pump();
   }
 
-  /** Starts to work on keys. */
   start(): void {
     this.#abort ??= new AbortController();
     this.#pump();
   }
 
-  /** Stops: starts no more work, aborts what is running, and waits until that has ended. */
+  /** Aborts running reconciliations, starts no new ones, and waits until all have ended. */
   async stop(): Promise<void> {
     this.#abort?.abort();
     this.#abort = undefined;
@@ -110,7 +109,7 @@ export class Controller {
         const delayMs = this.#queue.retry(key, now, retryAfterMs);
         outcome = code;
         if (!signal.aborted)
-          logger.warn({ cluster: key, code, delayMs, error: message }, 'will be tried again');
+          logger.warn({ cluster: key, code, delayMs, error: message }, 'reconciliation failed; retrying');
         break;
       }
     }

@@ -12,37 +12,36 @@ const DEFINITION: KubeType = {
   namespaced: false,
 };
 
-/** The field manager that Helm uses. Helm refuses to install a chart if another one has changed its definition. */
+/** Helm's field manager. Helm refuses to install a chart whose CRD was changed by another manager. */
 const MANAGER = 'helm';
 
-/** The annotation with the version of the operator that has applied it. */
+/** The annotation with the version of the operator that applied the CRD. */
 const VERSION = 'agenthub.io/version';
 
 /**
- * Updates the CustomResourceDefinition of BrokerCluster, which must exist, to the version of this operator. Helm
- * creates definitions when a chart is installed, and never changes them later.
+ * Updates the existing BrokerCluster CRD to this operator's version. Helm creates CRDs when it installs a chart, but
+ * never upgrades them.
  *
- * Changes nothing if the definition is that of a later version, whose fields would be lost.
+ * Leaves the CRD of a later version unchanged, because its fields would be lost.
  *
- * @throws KubeError if it can't be read or written.
+ * @throws KubeError if the CRD can't be read or written.
  */
 export async function keepDefinition(kube: Kube, logger: Logger, version = ownVersion()): Promise<void> {
   const wanted = brokerClusterCrd() as KubeObject;
   const live = await kube.get(DEFINITION, { name: wanted.metadata.name });
   const { [VERSION]: by = version } = live.metadata.annotations ?? {};
   if (by.localeCompare(version, 'en', { numeric: true }) > 0) {
-    logger.warn({ version, definition: by }, 'the definition is of a later version, and stays as it is');
+    logger.warn({ version, definition: by }, 'the CRD is from a later version; leaving it unchanged');
     return;
   }
   const metadata = { ...wanted.metadata, annotations: { [VERSION]: version } };
   await kube.apply(DEFINITION, { ...wanted, metadata }, { manager: MANAGER });
-  logger.info({ name: wanted.metadata.name }, 'the definition is up to date now');
+  logger.info({ name: wanted.metadata.name }, 'updated the CRD');
 }
 
-/** How soon to try again after a failure, in milliseconds. */
 const AGAIN_MS = 60_000;
 
-/** Keeps the definition up to date while it is started. */
+/** Updates the CRD, and retries until that succeeds or the installer is stopped. */
 export class CrdInstaller {
   readonly #kube: Kube;
   readonly #clock: Clock;
@@ -56,7 +55,7 @@ export class CrdInstaller {
     this.#logger = logger;
   }
 
-  /** Resolves after the first attempt. If that has failed, others follow until one succeeds. */
+  /** Resolves after the first attempt. Retries continue in the background. */
   async start(): Promise<void> {
     this.stop();
     this.#stopped = new AbortController();
@@ -73,13 +72,13 @@ export class CrdInstaller {
       await keepDefinition(this.#kube, this.#logger);
     } catch (error) {
       if (stopped.aborted) return;
-      this.#logger.warn({ error }, 'the definition of BrokerCluster may be of another version; trying again');
+      this.#logger.warn({ error }, 'failed to update the BrokerCluster CRD; retrying');
       this.#again = this.#clock.after(AGAIN_MS, () => void this.#attempt(stopped));
     }
   }
 }
 
-/** The version of the package, without what marks a preliminary one. */
+/** The package version, without pre-release or build suffix. */
 function ownVersion(): string {
   return packageVersion().replace(/[-+].*/, '');
 }

@@ -14,8 +14,8 @@ interface Event extends KubeObject {
 const EVENT: KubeType<Event> = { apiVersion: 'v1', kind: 'Event', plural: 'events', namespaced: true };
 
 /**
- * Finds out why Kubernetes creates no pods for StatefulSets that lack some. Refusals, such as by a quota, Pod Security
- * or a webhook, are reported only in Events.
+ * Finds out why Kubernetes does not create the missing pods of StatefulSets. Rejections, such as by a quota, Pod
+ * Security or a webhook, are reported only in Events.
  */
 export async function refusedPods(
   kube: Kube,
@@ -32,19 +32,19 @@ export async function refusedPods(
     );
     if (missing.length === 0) continue;
     const fieldSelector = `involvedObject.kind=StatefulSet,involvedObject.name=${name}`;
-    // Without the right to read Events, as with an older chart, the reason just stays unknown.
+    // Without permission to list Events, as with an older chart, the reason stays unknown.
     const { items } = await kube
       .list(EVENT, { ...(namespace === undefined ? {} : { namespace }), fieldSelector, signal })
       .catch(() => ({ items: [] }));
     const refusal = missing.map((pod) => refusalOf(pod, items)).find((said) => said !== undefined);
     if (refusal === undefined) continue;
-    const message = `Kubernetes makes no more pods of ${name}: ${refusal}; change that, or what the spec asks for`;
+    const message = `Kubernetes can't create pods of ${name}: ${refusal}; fix that, or change the spec`;
     found.push({ reason: 'PodsRefused', message });
   }
   return found;
 }
 
-/** The latest Event about a pod, if that is a refusal. */
+/** The cause in the latest Event about a pod, if that is a `FailedCreate`. */
 function refusalOf(pod: string, events: readonly Event[]): string | undefined {
   const time = ({ lastTimestamp }: Event): number => Date.parse(lastTimestamp ?? '') || 0;
   const last = events

@@ -4,7 +4,7 @@ import type { KubeObject } from '../api/object.ts';
 import type { KubeType } from '../kube/kube.ts';
 import type { PodObject } from '../plan/pod-view.ts';
 
-/** A BrokerCluster whose spec was not read yet. */
+/** A BrokerCluster whose spec has not been validated yet. */
 export type BrokerClusterObject = KubeObject<unknown, BrokerClusterStatus>;
 
 /** A Secret. */
@@ -60,7 +60,7 @@ export const AUTOSCALER = type<AutoscalerObject>(
   'horizontalpodautoscalers',
 );
 
-/** Kinds of child objects that every Kubernetes has. */
+/** Built-in kinds of child objects. */
 export const CHILDREN: readonly KubeType[] = [
   type('apps/v1', 'StatefulSet', 'statefulsets'),
   type('v1', 'Service', 'services'),

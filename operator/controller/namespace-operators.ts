@@ -6,15 +6,15 @@ import type { LeaseSpec } from '../kube/lease.ts';
 import { parseTime } from '../plan/format.ts';
 import { RecentObjects } from './recent-objects.ts';
 
-/** The name of the Lease of an operator that watches only the namespace in which the Lease is. */
+/** The name of the Lease of a namespace-scoped operator. The Lease is in the watched namespace. */
 export const NAMESPACE_LEASE = 'agenthub-namespace-operator';
 
-/** How long an answer counts as current, in milliseconds. */
+/** How long a Lease is cached. */
 const READ_AGAIN_MS = 60_000;
-/** How long ago an operator that is active may have renewed its Lease, in milliseconds; more than an answer counts. */
+/** An operator counts as active for this long after renewing its Lease. Must exceed the cache time. */
 const ACTIVE_MS = 120_000;
 
-/** Tells an operator for all namespaces which of them it can leave to another one. */
+/** Tells a cluster-wide operator which namespaces have their own operator. */
 export class NamespaceOperators {
   readonly #kube: Kube;
   readonly #clock: Clock;
@@ -29,7 +29,7 @@ export class NamespaceOperators {
   /**
    * Whether the namespace has an active operator of its own.
    *
-   * @throws KubeError if the API server does not say.
+   * @throws KubeError if the Lease can't be read.
    */
   async has(namespace: string, signal: AbortSignal): Promise<boolean> {
     const lease = await this.#leases.read(namespace, () => this.#read(namespace, signal));
@@ -42,7 +42,7 @@ export class NamespaceOperators {
       const { spec = {} } = await this.#kube.get(LEASE, { namespace, name: NAMESPACE_LEASE }, { signal });
       return spec;
     } catch (error) {
-      // The roles of an older chart don't grant this right.
+      // The roles of an older chart don't grant this permission.
       const forbidden = error instanceof KubeError && error.code === 'permission';
       if (isNotFound(error) || forbidden) return {};
       throw error;

@@ -26,7 +26,7 @@ import type { ClaimObject, NodeObject, SecretObject } from './kinds.ts';
 import { RecentObjects } from './recent-objects.ts';
 import { refusedPods } from './failed-creates.ts';
 
-/** The parts of an {@link Observer}. */
+/** Options of an {@link Observer}. */
 export interface ObserverOptions {
   readonly kube: Kube;
   readonly caches: Caches;
@@ -48,9 +48,9 @@ export interface Observation {
   readonly addressOf: (pod: PodView) => PodAddress | undefined;
 }
 
-/** How long Secrets, claims and nodes that were read count as current, in milliseconds. */
+/** How long Secrets, claims and nodes are cached. */
 const READ_AGAIN_MS = 20_000;
-/** How long the issuer of service account tokens counts as current, in milliseconds. */
+/** How long the issuer of service account tokens is cached. */
 const ISSUER_MS = 600_000;
 const TOKEN_BYTES = 24;
 
@@ -70,7 +70,7 @@ export class Observer {
     this.#nodes = new RecentObjects(clock, READ_AGAIN_MS);
   }
 
-  /** @throws HubError if something can't be observed. Then nothing may be changed. */
+  /** @throws HubError if the observation is incomplete. The caller must then change nothing. */
   async observe(
     cluster: BrokerCluster,
     obstacles: readonly Blocker[],
@@ -148,7 +148,7 @@ export class Observer {
     return { snapshot, addressOf: (pod) => addressOf(pod.name) };
   }
 
-  /** Forgets the Secrets and claims of a cluster that were read, because they have just been changed. */
+  /** Invalidates the cached Secrets and claims of a cluster's namespace, after a write. */
   forget({ metadata: { namespace } }: BrokerCluster): void {
     this.#secrets.forget(namespace);
     this.#claims.forget(namespace);
@@ -211,13 +211,13 @@ export class Observer {
       const { issuer } = await kube.raw<{ readonly issuer?: string }>({ method: 'GET', path, signal });
       if (issuer !== undefined) this.#issuer = { at: clock.now(), name: issuer };
     } catch {
-      // The operator may lack this right. Then the issuer must be in the spec.
+      // The operator may lack this permission. The spec must then name the issuer.
     }
     return this.#issuer?.name;
   }
 
   /**
-   * Nodes that have fallen silent, with the time. Reads only the nodes of pods that are not ready, or are being
+   * Unreachable nodes, with the time since when they are. Reads only the nodes of pods that are not ready, or are being
    * deleted.
    */
   async #lostNodes(pods: readonly PodObject[], signal: AbortSignal): Promise<ReadonlyMap<string, number>> {
@@ -233,14 +233,14 @@ export class Observer {
     )) {
       const node = await this.#nodes.read(name, () => kube.get(NODE, { name }, { signal }));
       const ready = node?.status?.conditions?.find(({ type }) => type === 'Ready');
-      // A node that no longer exists is lost for good.
+      // A deleted node is lost permanently.
       if (node === undefined) lost.set(name, 0);
       else if (ready?.status === 'Unknown') lost.set(name, parseTime(ready.lastTransitionTime) ?? Infinity);
     }
     return lost;
   }
 
-  /** The answer of the first broker that gives one. */
+  /** The placement document of the first broker that responds. */
   async #placement(
     pods: readonly PodView[],
     addressOf: (pod: string) => PodAddress | undefined,
@@ -252,7 +252,7 @@ export class Observer {
       try {
         return await this.#options.pods.placement(address, signal);
       } catch {
-        // Any other broker knows it, too.
+        // Every broker has the same document, so try the next one.
       }
     }
     return undefined;

@@ -1,7 +1,7 @@
 import type { Clock } from '../../src/std/clock.ts';
 import { isNotFound } from '../kube/errors.ts';
 
-/** Objects that were read recently, so that not every reconciliation reads them again. */
+/** A cache with a time to live, so that not every reconciliation reads the same objects again. */
 export class RecentObjects<T> {
   readonly #clock: Clock;
   readonly #forMs: number;
@@ -13,7 +13,7 @@ export class RecentObjects<T> {
     this.#forMs = forMs;
   }
 
-  /** Returns a recent object, or what `get` returns; `undefined` if it does not exist, which is never remembered. */
+  /** Returns the cached object, or the result of `get`; `undefined`, which is never cached, if it does not exist. */
   async read(key: string, get: () => Promise<T>): Promise<T | undefined> {
     for (const [old, { at }] of this.#read) {
       // The clock may have been set back.
@@ -34,7 +34,7 @@ export class RecentObjects<T> {
     }
   }
 
-  /** Forgets the objects of a namespace. */
+  /** Invalidates the objects of a namespace. */
   forget(namespace: string): void {
     for (const key of this.#read.keys()) if (key.startsWith(`${namespace}/`)) this.#read.delete(key);
   }

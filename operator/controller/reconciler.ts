@@ -31,7 +31,7 @@ import { natsPublicKey, newNatsSeed } from '../../src/std/nkeys.ts';
 import type { NamespaceOperators } from './namespace-operators.ts';
 import type { Observation, Observer } from './observe.ts';
 
-/** The parts of a {@link Reconciler}. */
+/** Options of a {@link Reconciler}. */
 export interface ReconcilerOptions {
   readonly kube: Kube;
   readonly caches: Caches;
@@ -42,7 +42,7 @@ export interface ReconcilerOptions {
   readonly events: Pick<EventRecorder, 'record'>;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Which namespaces to leave to operators of their own. Default: none. */
+  /** Namespaces to leave to their own operators. Default: none. */
   readonly others?: Pick<NamespaceOperators, 'has'> | undefined;
   /** Called with every decision, after it was written to the status. */
   readonly told?: (
@@ -53,20 +53,20 @@ export interface ReconcilerOptions {
 }
 
 const TYPES = new Map<string, KubeType>([...CHILDREN, ...OPTIONAL].map((type) => [type.kind, type]));
-/** Refusals that a retry does not cure, because somebody has to change something. */
+/** Errors that retrying does not fix, because they need a user's action. */
 const FINAL = new Set(['invalid', 'permission', 'conflict', 'unimplemented', 'precondition']);
 const WRONG_MS = 60_000;
-/** How soon to check again whether another operator looks after a cluster, in milliseconds. */
+/** How soon to check again whether another operator manages a cluster. */
 const OTHERS_MS = 60_000;
-/** How soon to check again whether the caches are complete, in milliseconds. */
+/** How soon to check again whether the caches are current. */
 const UNSEEN_MS = 1000;
 
-/** Makes a cluster what its BrokerCluster says: observes, plans, and acts. */
+/** Reconciles a BrokerCluster: observes its state, makes a plan, and executes the plan. */
 export class Reconciler {
   readonly #options: ReconcilerOptions;
-  /** What the API server refused the last time, by the key of the cluster. */
+  /** The writes that the API server rejected in the last reconciliation, by cluster key. */
   readonly #refused = new Map<string, readonly Blocker[]>();
-  /** Why the brokers refused the placement rules, by the key of the cluster. */
+  /** Why the brokers rejected the placement rules, by cluster key. */
   readonly #unplaced = new Map<string, Blocker>();
 
   constructor(options: ReconcilerOptions) {
@@ -75,7 +75,7 @@ export class Reconciler {
 
   async reconcile(key: string, signal: AbortSignal): Promise<Result> {
     const { caches, observer, answers } = this.#options;
-    // The caches may be outdated, so it would be wrong to act on them.
+    // Don't act on caches that may be stale.
     const { failure } = caches;
     if (failure !== undefined) return { next: 'later', afterMs: UNSEEN_MS, failure: failure.code };
     const object = caches.clusters.get(nameOf(key));
@@ -98,7 +98,7 @@ export class Reconciler {
     try {
       cluster = readBrokerCluster(object);
     } catch (error) {
-      const message = `${toHubError(error).message}; nothing is changed until the spec is put right`;
+      const message = `${toHubError(error).message}; nothing is changed until the spec is fixed`;
       return this.#sayWrong(object, { reason: 'SpecNotAccepted', message }, signal);
     }
     const unplaced = this.#unplaced.get(key);
@@ -117,14 +117,14 @@ export class Reconciler {
     this.#refused.set(key, refused);
     const obstacles = [...refused, ...(unplaced === undefined ? [] : [unplaced])];
     const told = sameObstacles(before, obstacles) ? planned : plan({ ...snapshot, obstacles });
-    // Before anything is removed, so that another operator can continue from here.
+    // Write the status before removing anything, so that another operator can resume from it.
     try {
       await this.#options.applier.applyStatus(BROKER_CLUSTER, object, told.status, caches.clusters, {
         signal,
       });
     } catch (error) {
       if (!(error instanceof KubeError) || error.code !== 'invalid') throw error;
-      const message = `${error.message}; the definition of BrokerCluster is probably that of an older version: apply the one in charts/agenthub/crds`;
+      const message = `${error.message}; the BrokerCluster CRD is probably outdated: apply the one in charts/agenthub/crds`;
       const undeclared = new Set([...error.message.matchAll(/\.status\.(\w+)/g)].map(([, field]) => field));
       const known = Object.entries(object.status ?? {}).filter(([field]) => !undeclared.has(field));
       const former = { ...object, status: Object.fromEntries(known) };
@@ -142,12 +142,12 @@ export class Reconciler {
     try {
       await this.#options.kube.create(SECRET, secret, { signal });
     } catch (error) {
-      // Somebody else was faster. The Secret is read the next time.
+      // Another client created the Secret first. The next reconciliation reads it.
       if (!isConflict(error)) throw error;
     }
   }
 
-  /** Takes a step of the rotation, if the Secret is still the one that the plan has seen. */
+  /** Executes a rotation step, unless the Secret has changed since the plan was made. */
   async #rotate(
     cluster: BrokerCluster,
     step: RotationStep,
@@ -166,14 +166,14 @@ export class Reconciler {
     const metadata = { ...changed.metadata, ...(resourceVersion === undefined ? {} : { resourceVersion }) };
     try {
       await kube.apply(SECRET, { ...changed, metadata }, { signal });
-      logger.info({ cluster: cluster.metadata.name, step }, 'the credential with NATS is being exchanged');
+      logger.info({ cluster: cluster.metadata.name, step }, 'rotating the NATS credential');
     } catch (error) {
-      // It was changed in the meantime. The next plan is based on the new content.
+      // The Secret has changed in the meantime. The next plan uses the new content.
       if (!isConflict(error)) throw error;
     }
   }
 
-  /** Returns what the API server has refused for good. Everything else is applied nevertheless. */
+  /** Applies the plan's objects, continuing past permanent errors, which it returns as blockers. */
   async #apply(planned: Plan, cluster: BrokerCluster, signal: AbortSignal): Promise<readonly Blocker[]> {
     const { applier, caches, kube, observer } = this.#options;
     const refused: Blocker[] = [];
@@ -223,17 +223,14 @@ export class Reconciler {
     if (place === undefined || address === undefined) return;
     try {
       const { version } = await this.#options.pods.place(address, place, signal);
-      this.#options.logger.info(
-        { key, version, rules: place.rules.length },
-        'the brokers have other placement rules',
-      );
+      this.#options.logger.info({ key, version, rules: place.rules.length }, 'updated the placement rules');
     } catch (error) {
       const { code, message } = toHubError(error);
       // Other errors are retried soon, with the state that is then current.
       if (code !== 'invalid') return;
       this.#unplaced.set(key, {
         reason: 'PlacementRefused',
-        message: `the brokers refuse the rules of spec.pools: ${message}; change that rule`,
+        message: `the brokers reject the rules of spec.pools: ${message}; change that rule`,
       });
     }
   }
@@ -253,14 +250,17 @@ export class Reconciler {
       try {
         await call(address);
       } catch (error) {
-        // It is told again soon, until the deadline of the drain.
-        logger.warn({ pod: pod.name, error: toHubError(error).message }, 'a broker could not be told');
+        // The call is repeated soon, until the deadline of the drain.
+        logger.warn(
+          { pod: pod.name, error: toHubError(error).message },
+          'failed to start or cancel the drain of a broker',
+        );
       }
     };
     for (const pod of planned.evacuate) await tell(pod, (address) => pods.drain(address, signal));
     for (const pod of planned.keep) await tell(pod, (address) => pods.undrain(address, signal));
     for (const { pod, force, reason } of planned.removePods) {
-      logger.info({ pod: pod.name, force, reason }, 'a pod is deleted');
+      logger.info({ pod: pod.name, force, reason }, 'deleting a pod');
       await this.#delete(
         POD,
         { namespace, name: pod.name },
@@ -274,7 +274,7 @@ export class Reconciler {
       if (type === undefined || object.metadata.uid === undefined) continue;
       logger.info(
         { kind: object.kind, name: object.metadata.name },
-        'an object that is not needed any more is deleted',
+        'deleting an object that is no longer needed',
       );
       await this.#delete(type, object.metadata, object.metadata.uid, {}, signal);
     }
@@ -290,7 +290,7 @@ export class Reconciler {
     try {
       await this.#options.kube.delete(type, name, { ...options, uid, signal });
     } catch (error) {
-      // It is gone, or another object has its name.
+      // The object is already deleted, or was replaced by one with the same name.
       if (!isNotFound(error) && !isConflict(error)) throw error;
     }
   }
@@ -301,7 +301,7 @@ export class Reconciler {
     }
   }
 
-  /** Reports in the status why nothing can be done at all. */
+  /** Reports a blocker that prevents any reconciliation in the status. */
   async #sayWrong(object: BrokerClusterObject, obstacle: Blocker, signal: AbortSignal): Promise<Result> {
     const { applier, caches, clock } = this.#options;
     const verdicts = [

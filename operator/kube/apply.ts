@@ -12,38 +12,38 @@ import { isLater } from './store.ts';
 /** The annotation with a hash of what was last applied, so that a restarted operator writes nothing. */
 export const APPLIED_ANNOTATION = 'agenthub.io/applied';
 
-/** For how many objects to remember the last write. After forgetting one, the only cost is a write without effect. */
+/** How many objects' last writes are remembered. Forgetting one costs only a redundant write. */
 const MAX_SETTLED = 4096;
 
-/** What is known about the objects of a kind, usually an {@link Informer}. */
+/** The cached objects of a kind, usually an {@link Informer}. */
 export interface Cache<T extends KubeObject> {
   get(name: ObjectName): T | undefined;
-  /** Takes over the answer to a write. */
+  /** Stores the response to a write. */
   observe(object: T): void;
 }
 
 /** What {@link Applier} did with an object. */
 export type Outcome =
-  /** Nothing, because it is as desired. */
+  /** No write: the object is in its desired state. */
   | 'unchanged'
-  /** Nothing, because it is being deleted, and must be gone before it can be created again. */
+  /** No write: the object is being deleted, and can be recreated only afterwards. */
   | 'terminating'
   | 'created'
   /** The desired state had changed. */
   | 'changed'
-  /** Somebody else had changed one of our fields. */
+  /** Another field manager had changed one of the operator's fields. */
   | 'repaired';
 
 /** The result of {@link Applier.apply}. */
 export interface Applied {
   readonly outcome: Outcome;
-  /** The field that somebody else had changed, if the outcome is `repaired`. */
+  /** The field that another manager had changed, if the outcome is `repaired`. */
   readonly field?: string;
 }
 
-/** How often the same change may be undone before it counts as a quarrel. */
+/** How often the same change is reverted before it counts as a conflict with another controller. */
 const MAX_REPAIRS = 5;
-/** In a quarrel, our fields are written only this often, in milliseconds. */
+/** During such a conflict, the minimum interval between writes. */
 const QUARREL_MS = 60_000;
 
 /** The result of a write. */
@@ -52,23 +52,22 @@ interface Settled {
   readonly version: string | undefined;
   /** The hash of what was written. */
   readonly hash: string;
-  /** The result: the fields that we own, or the status. */
+  /** The fields that the operator owned after the write, or the resulting status. */
   readonly result: string;
   readonly at: number;
-  /** How often it was written again before, because somebody else had soon changed it. */
+  /** How many times in a row the write was repeated because another manager had soon overwritten it. */
   readonly repairs: number;
 }
 
 /**
- * Brings objects into their desired state, and writes nothing if they are in it.
+ * Reconciles objects by server-side apply, and skips writes that would change nothing.
  *
- * An object is written in two cases: its desired state has changed since it was last applied, which a hash in an
- * annotation shows; or the API server no longer lists one of its fields as ours, because somebody else has changed it.
- * So fields of others are left alone, changes to our fields are undone, and neither defaults nor the server's notation
- * of values cause writes.
+ * An object is written if its desired state has changed since the last apply, which a hash in an annotation shows, or
+ * if the operator has lost ownership of a field because another manager changed it. Other managers' fields are left
+ * alone, changes to the operator's fields are reverted, and neither defaults nor normalized values cause writes.
  *
- * If an admission webhook insists on another value, that is accepted until something changes again. If a controller
- * does, our value is written once a minute, and the conflict is reported.
+ * A value that an admission webhook enforces is accepted until something changes again. If a controller enforces
+ * another value, the operator's value is written once a minute, and the conflict is reported.
  */
 export class Applier {
   readonly #kube: Kube;
@@ -83,11 +82,11 @@ export class Applier {
   }
 
   /**
-   * Gives the object the fields of `desired`, and removes all others that only we had set.
+   * Applies the fields of `desired`, and removes all others that only the operator had set.
    *
-   * @throws KubeError `conflict` if an object of that name exists which is not ours, if it was just changed or deleted,
-   *   or if somebody keeps changing it back; `invalid` if the API server refuses it, for example because a field is
-   *   immutable.
+   * @throws KubeError `conflict` if a foreign object has that name, if the object was just changed or deleted, or if
+   * another manager keeps reverting it; `invalid` if the API server rejects it, for example because a field is
+   * immutable.
    */
   async apply<T extends KubeObject>(
     type: KubeType<T>,
@@ -103,7 +102,7 @@ export class Applier {
       annotations: { ...desired.metadata.annotations, [APPLIED_ANNOTATION]: hash },
     };
     if (live === undefined) {
-      // Without force, so that an object that somebody has just created is not overwritten.
+      // Without force, so that an object that another client has just created is not overwritten.
       await this.#write(place, hash, cache, ownedBy, () =>
         this.#kube.apply(type, { ...desired, metadata }, { ...options, force: false }),
       );
@@ -132,7 +131,7 @@ export class Applier {
       this.#logger.info({ object: place }, 'changed');
       return { outcome: 'changed' };
     }
-    this.#logger.warn({ object: place, field }, 'repaired what somebody else had changed');
+    this.#logger.warn({ object: place, field }, 'reverted a change by another field manager');
     return { outcome: 'repaired', field };
   }
 
@@ -166,7 +165,7 @@ export class Applier {
     return { outcome: 'changed' };
   }
 
-  /** Looks for an object that is not in the cache, as that has only objects with our labels. */
+  /** Looks up an object that is missing from the cache, which holds only objects with the operator's labels. */
   async #find<T extends KubeObject>(
     type: KubeType<T>,
     { name, namespace }: ObjectName,
@@ -201,15 +200,13 @@ export class Applier {
     cache.observe(object);
   }
 
-  /** Whether we have written the same not long ago. */
+  /** Whether the same content was recently written to the same object. */
   #isRepeated(last: Settled, hash: string, { metadata }: KubeObject): boolean {
     const soon = Math.abs(this.#clock.now() - last.at) < 2 * QUARREL_MS;
     return soon && last.hash === hash && last.uid === metadata.uid;
   }
 
-  /**
-   * Whether we have written the same, and the object has not changed since, or the cache does not have the result yet.
-   */
+  /** Whether the same content was written, and the object is unchanged since or the cache still lacks the result. */
   #isSettled<T extends KubeObject>(
     place: string,
     live: T,
@@ -227,7 +224,7 @@ function placeOf({ plural, apiVersion }: KubeType, { metadata }: KubeObject): st
 }
 
 function uidOf({ metadata: { uid } }: KubeObject): { readonly uid?: string } {
-  // This way, only the object that is meant can be written, not a later one with the same name.
+  // The UID precondition keeps the write from reaching a later object with the same name.
   return uid === undefined ? {} : { uid };
 }
 
@@ -245,10 +242,10 @@ function refuseForeign(place: string, desired: KubeObject, live: KubeObject): vo
   if (theirs?.uid === ours?.uid && theirs !== undefined) return;
   if (theirs === undefined && live.metadata.annotations?.[APPLIED_ANNOTATION] !== undefined) return;
   const whose =
-    theirs === undefined ? 'was not made by this operator' : `belongs to ${theirs.kind} ${theirs.name}`;
+    theirs === undefined ? 'was not created by this operator' : `belongs to ${theirs.kind} ${theirs.name}`;
   throw new KubeError(
     'conflict',
-    `${place} exists already and ${whose}: delete or rename one of the two. It is left as it is`,
+    `${place} already exists and ${whose}: delete or rename one of the two. It is left unchanged`,
   );
 }
 
@@ -259,8 +256,8 @@ function quarrelAbout(place: string, field: string | undefined, live: KubeObject
   const last = others?.toSorted((a, b) => (a.time ?? '').localeCompare(b.time ?? '')).at(-1);
   return new KubeError(
     'conflict',
-    `${last?.manager ?? 'somebody'} changes ${field ?? 'a field'} of ${place} back again and again: have it leave that alone, ` +
-      'or let the BrokerCluster ask for the same',
+    `${last?.manager ?? 'another field manager'} keeps reverting ${field ?? 'a field'} of ${place}: stop it from changing that field, ` +
+      'or set the same value in the BrokerCluster',
   );
 }
 
@@ -268,7 +265,7 @@ function hashOf(value: unknown): string {
   return createHash('sha256').update(canonical(value)).digest('base64url').slice(0, 22);
 }
 
-/** JSON that does not depend on the order of members. */
+/** JSON with sorted keys. */
 function canonical(value: unknown): string {
   const text = JSON.stringify(value, (_, member: unknown) =>
     typeof member === 'object' && member !== null && !Array.isArray(member)

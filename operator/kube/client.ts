@@ -74,7 +74,7 @@ export class KubeClient implements Kube {
       throw new KubeError('unavailable', `the response to list ${resourceOf(type)} is not a list`);
     const next = page.metadata?.continue;
     return {
-      // The items of a list lack these two members.
+      // List items lack `apiVersion` and `kind`.
       items: (page.items ?? []).map((item) => ({ ...item, apiVersion: type.apiVersion, kind: type.kind })),
       resourceVersion: version,
       ...(next === undefined || next === '' ? {} : { continue: next }),

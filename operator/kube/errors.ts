@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../../src/std/errors.ts';
 import { HubError } from '../../src/std/errors.ts';
 
-/** A field that the API server objects to. */
+/** A field that the API server rejects. */
 export interface Cause {
   readonly reason?: string;
   readonly message?: string;
@@ -20,7 +20,7 @@ export interface Status {
   };
 }
 
-/** What was requested, for error messages. */
+/** Identifies a request in error messages and metrics. */
 export interface Asked {
   /** `get`, `list`, `watch`, `apply`, … */
   readonly verb: string;
@@ -32,7 +32,7 @@ export interface Asked {
 
 /** A refusal or failure of the API server. */
 export class KubeError extends HubError {
-  /** The HTTP status; 0 if there was no answer. */
+  /** The HTTP status; 0 if there was no response. */
   readonly status: number;
   /**
    * The reason given by the API server, such as `Conflict`, `AlreadyExists`, `Expired` or `Invalid`; `''` if there is
@@ -65,12 +65,12 @@ export function isExpired(error: unknown): boolean {
   return error instanceof KubeError && error.status === 410;
 }
 
-/** Whether there is no such object, or no such kind. */
+/** Whether the object or its kind does not exist. */
 export function isNotFound(error: unknown): boolean {
   return error instanceof KubeError && error.code === 'not_found';
 }
 
-/** Whether somebody else has changed or created the object first, or owns a field that was not to be forced. */
+/** Whether another client changed or created the object first, or owns a field that was applied without force. */
 export function isConflict(error: unknown): boolean {
   return error instanceof KubeError && error.code === 'conflict';
 }
@@ -92,13 +92,13 @@ export function networkError(error: unknown, target: Asked): KubeError {
   );
 }
 
-/** How the message begins with which server-side apply refuses unknown fields, although with HTTP 500. */
+/** Prefix of the message with which server-side apply rejects unknown fields, under HTTP 500. */
 const MISTYPED = 'failed to create typed patch object';
 
-/** Part of the message, with HTTP 500, if somebody's admission webhook does not work. */
+/** Part of the HTTP 500 message about a failing admission webhook. */
 const UNDECIDED = 'failed calling webhook';
 
-/** The error for an answer with an HTTP status from 400 on. `retryAfter` is the value of that header, if any. */
+/** Classifies an HTTP error response. `retryAfter` is the value of that header, if any. */
 export function refusal(asked: Asked, http: number, status: Status, retryAfter?: string): KubeError {
   const seconds = Number(retryAfter ?? status.details?.retryAfterSeconds ?? Number.NaN);
   const causes = status.details?.causes ?? [];
@@ -112,7 +112,7 @@ export function refusal(asked: Asked, http: number, status: Status, retryAfter?:
   };
   const fail = (code: ErrorCode, message: string): KubeError => new KubeError(code, message, details);
   if (said.includes(UNDECIDED)) {
-    const message = `can't ${asked.verb} ${what}, as an admission webhook does not answer: ${said}. Mend it, or remove its configuration`;
+    const message = `can't ${asked.verb} ${what} because an admission webhook does not respond: ${said}. Fix the webhook, or remove its configuration`;
     return fail('precondition', message);
   }
   switch (said.startsWith(MISTYPED) ? 422 : http) {
@@ -123,7 +123,7 @@ export function refusal(asked: Asked, http: number, status: Status, retryAfter?:
     case 401:
       return fail(
         'unauthenticated',
-        `the API server does not know who asks (${asked.verb} ${what}): check the service account token or kubeconfig`,
+        `authentication with the API server failed (${asked.verb} ${what}): check the service account token or kubeconfig`,
       );
     case 403:
       return fail(
@@ -139,13 +139,13 @@ export function refusal(asked: Asked, http: number, status: Status, retryAfter?:
     case 409:
       return fail('conflict', `can't ${asked.verb} ${what}: ${said}`);
     case 410:
-      return fail('aborted', `the version of ${what} is no longer kept, list anew: ${said}`);
+      return fail('aborted', `the version of ${what} has expired, list again: ${said}`);
     case 422:
       return fail('invalid', `the API server refused to ${asked.verb} ${what}: ${said}`);
     case 504:
       return fail('deadline', `the API server took too long to ${asked.verb} ${what}: ${said}`);
     case 429:
-      return fail('unavailable', `the API server won't ${asked.verb} ${what} now: ${said}`);
+      return fail('unavailable', `the API server throttled the request to ${asked.verb} ${what}: ${said}`);
     default:
       return http < 500
         ? fail('precondition', `the API server refused to ${asked.verb} ${what}: ${said}`)

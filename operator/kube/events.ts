@@ -8,11 +8,11 @@ import { microTime } from './lease.ts';
 /** An event to report about an object. */
 export interface EventNote {
   readonly type: 'Normal' | 'Warning';
-  /** The reason in one word, for programs: `ScaledUp`. */
+  /** Machine-readable reason: `ScaledUp`. */
   readonly reason: string;
-  /** The action in one word, for programs: `Scaling`. */
+  /** Machine-readable action: `Scaling`. */
   readonly action: string;
-  /** What happened, for people. Cut if it is too long for an Event. */
+  /** Human-readable description. Truncated if it is too long for an Event. */
   readonly note: string;
 }
 
@@ -48,14 +48,14 @@ const EVENT: KubeType<Event> = {
   namespaced: true,
 };
 
-/** A repetition within this time is counted in the existing Event, in milliseconds. */
+/** A repetition within this time is counted in the existing Event. */
 const SERIES_MS = 600_000;
-/** How often counts are written, in milliseconds. */
+/** Interval at which the counts of repetitions are written. */
 const SWEEP_MS = 15_000;
-/** The most Events about an object at once. After that, another one is allowed every {@link REFILL_MS}. */
+/** Token bucket per object: a burst of this many Events, then one every {@link REFILL_MS}. */
 const BURST = 25;
 const REFILL_MS = 60_000;
-/** The most Events that may wait for a slow API server. */
+/** Maximum number of Events that wait for a slow API server. */
 const MAX_PENDING = 100;
 /** How many notes, and how many objects, to remember. */
 const MAX_KNOWN = 2048;
@@ -75,10 +75,10 @@ interface Series {
 }
 
 /**
- * Reports what the operator does, as Kubernetes Events, which `kubectl describe` shows.
+ * Records the operator's actions as Kubernetes Events, which `kubectl describe` shows.
  *
- * Best effort: repetitions are only counted, an object with too many Events loses some, and what the API server does
- * not accept is logged and forgotten. Nothing ever waits for it.
+ * Best effort and non-blocking: repetitions are only counted, Events are rate-limited per object, and an Event that the
+ * API server rejects is logged and dropped.
  */
 export class EventRecorder {
   readonly #options: EventRecorderOptions;
@@ -88,7 +88,7 @@ export class EventRecorder {
   /** Series with repetitions that are not written yet. */
   readonly #repeated = new Set<Series>();
   #sweep: Timer | undefined;
-  /** The writes so far, one after the other, so that a count never overtakes its Event. */
+  /** Serializes writes, so that a count is never written before its Event exists. */
   #writing = Promise.resolve();
   #stopped = false;
 
@@ -112,7 +112,7 @@ export class EventRecorder {
       return;
     }
     if (!this.#allows(uid, now) || this.#pending.size >= MAX_PENDING) {
-      logger.debug({ object: about.metadata.name, ...note }, 'too many events: one is not written');
+      logger.debug({ object: about.metadata.name, ...note }, 'rate limit exceeded; dropping an event');
       return;
     }
     const name = `${about.metadata.name.slice(0, 230)}.${random.token(8)}`;
@@ -121,7 +121,7 @@ export class EventRecorder {
     this.#enqueue(series);
   }
 
-  /** Writes everything that is left, and accepts nothing more. */
+  /** Flushes pending Events, and ignores later ones. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#writeRepeated();
@@ -152,7 +152,7 @@ export class EventRecorder {
       const { note, about } = series;
       this.#options.logger.debug(
         { object: about.metadata.name, ...note, error: (error as Error).message },
-        'an event was not written',
+        'failed to write an event',
       );
     }
   }
@@ -214,7 +214,7 @@ function namespaceOf({ metadata }: KubeObject): string {
 
 function shorten(note: string): string {
   if (Buffer.byteLength(note) <= MAX_NOTE_BYTES) return note;
-  // The cut may split a character, whose remains are removed.
+  // Truncation may split a character; its remaining bytes are removed.
   const cut = Buffer.from(note)
     .subarray(0, MAX_NOTE_BYTES - 3)
     .toString('utf8')

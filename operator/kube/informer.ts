@@ -6,7 +6,7 @@ import { Reflector } from './reflector.ts';
 import type { IndexOf } from './store.ts';
 import { byOwner, isLater, Store } from './store.ts';
 
-/** Callbacks for changes, all optional. What they throw is logged. */
+/** Optional callbacks for changes. Errors that they throw are logged. */
 export interface InformerHandler<T extends KubeObject> {
   added?(object: T): void;
   updated?(object: T, before: T): void;
@@ -16,15 +16,15 @@ export interface InformerHandler<T extends KubeObject> {
 
 /** Options of an {@link Informer}. */
 export interface InformerOptions<T extends KubeObject> extends Omit<ReflectorOptions<T>, 'into'> {
-  /** Further indexes. `owner`, which finds objects by the uid of an owner, always exists. */
+  /** Additional indexes. The index `owner`, by the UID of an owner, always exists. */
   readonly indexes?: Readonly<Record<string, IndexOf<T>>>;
 }
 
 /**
- * An up-to-date copy of all objects of a kind, which can be read at once, and reports changes.
+ * A watch-fed cache of all objects of a kind, with synchronous reads and change notifications.
  *
- * It may be behind the API server, but never ahead of it, and no object in it ever returns to an older version. The
- * objects are shared, so nobody may change them.
+ * The cache may lag behind the API server, but no object ever returns to an older version. Cached objects are shared,
+ * and must not be modified.
  */
 export class Informer<T extends KubeObject> {
   readonly #options: InformerOptions<T>;
@@ -53,17 +53,17 @@ export class Informer<T extends KubeObject> {
     this.#release();
   }
 
-  /** Whether all objects have been seen once. Before that, an object that is missing may exist. */
+  /** Whether the first list is complete. Before that, a missing object may exist. */
   get synced(): boolean {
     return this.#reflector.synced;
   }
 
-  /** Why the copy may be outdated; undefined if it is not. */
+  /** Why the cache may be stale; undefined if it is current. */
   get failure(): KubeError | undefined {
     return this.#reflector.failure;
   }
 
-  /** Waits until {@link synced} or stopped, without a time limit. */
+  /** Waits until the informer is {@link synced} or stopped, without a timeout. */
   async whenSynced(): Promise<void> {
     if (!this.synced) await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
@@ -87,7 +87,7 @@ export class Informer<T extends KubeObject> {
     return this.#store.by(index, value);
   }
 
-  /** Reports all existing objects to `handler` as added, then every change. Returns a function that ends it. */
+  /** Reports all existing objects to `handler` as added, then every change. Returns a function that unsubscribes. */
   subscribe(handler: InformerHandler<T>): () => void {
     for (const object of this.list()) this.#call(() => handler.added?.(object));
     this.#handlers.add(handler);
@@ -95,8 +95,8 @@ export class Informer<T extends KubeObject> {
   }
 
   /**
-   * Takes over the answer to a write, so that the next read already has it. Ignored unless it is later than what is
-   * known. The selection must cover the object.
+   * Stores the response to a write, so that the next read sees the write. Ignored unless the object is newer than the
+   * cached one. The informer's selection must match the object.
    */
   observe(object: T): void {
     const known = this.#store.get(keyOf(object.metadata));
@@ -117,7 +117,7 @@ export class Informer<T extends KubeObject> {
     const key = keyOf(object.metadata);
     const before = this.#store.get(key);
     if (before === undefined) return;
-    // In the meantime another object of that name was observed.
+    // A newer object with the same name has been stored since.
     if (before.metadata.uid !== object.metadata.uid && isOlder(object, before)) return;
     this.#store.delete(key);
     this.#tell((handler) => handler.deleted?.(object));
@@ -127,7 +127,7 @@ export class Informer<T extends KubeObject> {
     const listed = new Set(objects.map((object) => keyOf(object.metadata)));
     for (const before of this.list()) {
       if (listed.has(keyOf(before.metadata))) continue;
-      // It was created after the list was made.
+      // The object was created after the list's snapshot.
       if (!regressed && isLater(before.metadata.resourceVersion, version)) continue;
       this.#store.delete(keyOf(before.metadata));
       this.#tell((handler) => handler.deleted?.(before));
@@ -173,7 +173,7 @@ export class Informer<T extends KubeObject> {
     try {
       call();
     } catch (error) {
-      this.#options.logger.error({ kind: this.#options.type.kind, error }, 'a handler of changes failed');
+      this.#options.logger.error({ kind: this.#options.type.kind, error }, 'an informer handler failed');
     }
   }
 }

@@ -16,7 +16,7 @@ export interface KubeType<T extends KubeObject = KubeObject> {
 export interface CallOptions {
   /** Aborts the call, which then rejects with `cancelled`. */
   readonly signal?: AbortSignal;
-  /** Time limit in milliseconds, after which the call rejects with `deadline`. Default: that of the client. */
+  /** Timeout after which the call rejects with `deadline`. Default: the client's. */
   readonly timeoutMs?: number;
 }
 
@@ -32,7 +32,7 @@ export interface Selection {
 
 /** Options of a list, or of one of its pages. */
 export interface ListOptions extends Selection, CallOptions {
-  /** The most objects in a page; undefined: all at once. */
+  /** Maximum number of objects per page; undefined: no pagination. */
   readonly limit?: number;
   /** The `continue` of the previous page. */
   readonly continue?: string;
@@ -58,7 +58,7 @@ export interface WatchOptions extends Selection {
 
 /** Callbacks of a watch. None is called after it was closed. */
 export interface WatchHandler<T extends KubeObject> {
-  /** The answer of the server has begun. */
+  /** The response headers have arrived. */
   opened(): void;
   added(object: T): void;
   modified(object: T): void;
@@ -67,7 +67,7 @@ export interface WatchHandler<T extends KubeObject> {
   /** All changes up to this version have been reported. */
   bookmark(resourceVersion: string): void;
   /**
-   * Called once, as the last one. Without an error, the server ended the watch normally. After `isExpired(error)`, list
+   * Called once, last. Without an error, the server ended the watch normally. After `isExpired(error)`, list
    * again.
    */
   ended(error?: Error): void;
@@ -105,7 +105,7 @@ export interface DeleteOptions extends CallOptions {
   /** Delete only this version; otherwise `conflict`. */
   readonly resourceVersion?: string;
   /**
-   * What happens to the objects that it owns. Default: that of the server, which is Background for nearly all kinds.
+   * What happens to the objects that it owns. Default: the server's, which is Background for nearly all kinds.
    */
   readonly propagation?: 'Background' | 'Foreground' | 'Orphan';
   /** 0: at once, without waiting for the kubelet. Only for pods on dead nodes. */
@@ -128,7 +128,7 @@ export interface RawRequest extends CallOptions {
  * The part of the Kubernetes API that the operator needs.
  *
  * Every failure is a `KubeError` (errors.ts). Writes are never retried here: after `unavailable` or `deadline` the
- * caller does not know whether the server has done them, so they must be safe to repeat.
+ * caller does not know whether they took effect, so they must be safe to repeat.
  */
 export interface Kube {
   list<T extends KubeObject>(type: KubeType<T>, options?: ListOptions): Promise<ListPage<T>>;
@@ -137,8 +137,8 @@ export interface Kube {
   get<T extends KubeObject>(type: KubeType<T>, name: ObjectName, options?: CallOptions): Promise<T>;
   create<T extends KubeObject>(type: KubeType<T>, object: T, options?: CallOptions): Promise<T>;
   /**
-   * Server-side apply, as the field manager `agenthub-operator`. Creates the object, or makes the given fields ours,
-   * and removes others that only we had set. Fields of others stay.
+   * Server-side apply, as the field manager `agenthub-operator`. Creates the object, or takes ownership of the given
+   * fields, and removes other fields that only this manager had set. Other managers' fields stay.
    */
   apply<T extends KubeObject>(type: KubeType<T>, object: T, options?: ApplyOptions): Promise<T>;
   /**
@@ -153,9 +153,9 @@ export interface Kube {
   ): Promise<T>;
   /** Deletes an object. Fails with `not_found` if it does not exist. */
   delete(type: KubeType, name: ObjectName, options?: DeleteOptions): Promise<void>;
-  /** Whether Kubernetes has this kind now; `false` until its CRD is installed. */
+  /** Whether the API server serves this kind; `false` until its CRD is installed. */
   serves(type: KubeType, options?: CallOptions): Promise<boolean>;
-  /** Sends any other request, and returns the JSON of the answer. */
+  /** Sends any other request, and returns the JSON response. */
   raw<R>(request: RawRequest): Promise<R>;
 }
 

@@ -14,19 +14,19 @@ export interface ElectorOptions {
   readonly logger: Logger;
   /** The Lease that all candidates share. */
   readonly lease: Required<ObjectName>;
-  /** Our identity: the pod's name, with a suffix that no earlier process had. */
+  /** This candidate's identity: the pod's name, with a suffix that is unique to the process. */
   readonly identity: string;
-  /** How long others must see no renewal before they take over, in milliseconds. Default: 15 s. */
+  /** How long other candidates must see no renewal before they take over. Default: 15 s. */
   readonly leaseMs?: number;
-  /** How long a leader continues without a renewal, in milliseconds; well below `leaseMs`. Default: 10 s. */
+  /** How long a leader continues without a renewal; well below `leaseMs`. Default: 10 s. */
   readonly renewWithinMs?: number;
-  /** Time between two attempts, in milliseconds; well below `renewWithinMs`. Default: 2 s. */
+  /** Interval between attempts; well below `renewWithinMs`. Default: 2 s. */
   readonly retryMs?: number;
-  /** We are the leader now. */
+  /** Called when this candidate becomes the leader. */
   lead(): void;
   /**
-   * We are no longer the leader, and must stop all work. When the elector is stopped, it releases the lease only after
-   * this has ended.
+   * Called when leadership ends; must stop all work. A stopping elector releases the lease only after this has
+   * resolved.
    */
   lost(): void | Promise<void>;
 }
@@ -34,14 +34,14 @@ export interface ElectorOptions {
 type State = 'stopped' | 'waiting' | 'leading';
 
 /**
- * Leader election with a Lease, like in client-go, so that only one of several operators is active.
+ * Leader election with a Lease, as in client-go, so that only one of several operators is active.
  *
  * Clocks are never compared. A candidate takes over only after it has itself seen the same renewal for the duration of
- * the lease. A leader stops by itself before that, even if a request hangs, because its time counts from before the
- * last successful renewal was sent. After errors of the API server, and after losing the lease, it tries again.
+ * the lease. A leader steps down before that, even if a request hangs, because its time counts from before the last
+ * successful renewal was sent. The elector retries after API errors and after losing the lease.
  *
- * This is no fence: a process that was suspended goes on until it notices. So all writes of a leader must tolerate a
- * second one.
+ * This is not fencing: a suspended process continues until it notices. All writes of a leader must therefore tolerate a
+ * second leader.
  */
 export class Elector {
   readonly #options: ElectorOptions;
@@ -56,12 +56,12 @@ export class Elector {
   #seenTimer: Timer | undefined;
   /** The next attempt. */
   #next: Timer | undefined;
-  /** Ends our leadership unless it is renewed. The time is checked, too, because timers stop while a machine sleeps. */
+  /** Ends leadership unless it is renewed. The deadline is checked too, because timers pause during a suspend. */
   #end: Timer | undefined;
   #endsAt = 0;
   #calls = new AbortController();
   #running: Promise<void> = Promise.resolve();
-  /** Resolves when the work of our last leadership has ended. */
+  /** Resolves when the work of the previous term has stopped. */
   #ended: Promise<void> = Promise.resolve();
 
   constructor(options: ElectorOptions) {
@@ -89,7 +89,8 @@ export class Elector {
   }
 
   /**
-   * Stops competing. A leader ends its work, and then releases the lease, so that another one can take over at once.
+   * Stops competing. A leader stops its work, then releases the lease, so that another candidate can take over
+   * immediately.
    */
   async stop(): Promise<void> {
     const led = this.#state === 'leading';
@@ -112,7 +113,7 @@ export class Elector {
     this.#running = this.#try().then(() => {
       if (this.#stopped()) return;
       const { clock, random } = this.#options;
-      // Spread the candidates; a leader keeps a steady pace.
+      // Candidates add jitter; a leader renews at a fixed interval.
       const waitMs = this.#retryMs * (this.leading ? 1 : 1 + random.float());
       this.#next = clock.after(waitMs, () => this.#attempt());
     });
@@ -120,15 +121,15 @@ export class Elector {
 
   async #try(): Promise<void> {
     const { clock, logger } = this.#options;
-    // The machine may have slept.
-    if (this.leading && clock.now() >= this.#endsAt) this.#lose('the machine stood still');
+    // The machine may have been suspended.
+    if (this.leading && clock.now() >= this.#endsAt) this.#lose('the process was suspended');
     const begun = clock.now();
     try {
       const won = await this.#acquire();
       if (this.#stopped()) return;
-      if (!won) this.#lose('another one has taken the lease');
+      if (!won) this.#lose('another candidate has acquired the lease');
       else {
-        // Our former leadership must have ended its work.
+        // The work of the previous term must stop first.
         if (!this.leading) await this.#ended;
         if (!this.#stopped()) this.#hold(begun);
       }
@@ -136,15 +137,15 @@ export class Elector {
       if (this.#stopped()) return;
       logger.warn(
         { error: (error as Error).message, leading: this.leading },
-        'can not renew or get the lease',
+        'failed to acquire or renew the lease',
       );
     }
   }
 
-  /** Takes or renews the lease if possible. Returns whether we hold it. */
+  /** Acquires or renews the lease if possible. Returns whether this candidate holds it. */
   async #acquire(): Promise<boolean> {
     const { kube, lease, identity } = this.#options;
-    // A leader that was not disturbed knows the lease; everybody else must read it first.
+    // An uninterrupted leader knows the lease's state; other candidates must read it first.
     let known = this.leading && this.#seen?.spec?.holderIdentity === identity;
     for (let tries = 1; ; tries++) {
       if (!known) await this.#look();
@@ -165,7 +166,7 @@ export class Elector {
         this.#see(written);
         return true;
       } catch (error) {
-        // Somebody else was faster, or our own previous write succeeded, but its answer was lost.
+        // Another candidate was faster, or the previous write succeeded but its response was lost.
         if (tries === 2 || !(isConflict(error) || isNotFound(error))) throw error;
         known = false;
       }
@@ -201,7 +202,7 @@ export class Elector {
     }
   }
 
-  /** Stores the state of the lease. If it has changed, its holder has the full time again. */
+  /** Stores the state of the lease. Any change restarts its expiry timer. */
   #see(lease: Lease | undefined): void {
     const { clock, logger } = this.#options;
     const before = this.#seen?.metadata;
@@ -209,7 +210,7 @@ export class Elector {
     const holder = lease?.spec?.holderIdentity ?? '';
     if (holder !== (this.#leader ?? '')) {
       this.#leader = holder === '' ? undefined : holder;
-      if (holder !== '') logger.info({ leader: holder }, 'the operator that leads');
+      if (holder !== '') logger.info({ leader: holder }, 'new leader elected');
     }
     if (before?.resourceVersion === lease?.metadata.resourceVersion && before?.uid === lease?.metadata.uid)
       return;
@@ -219,7 +220,7 @@ export class Elector {
     this.#seenTimer = clock.after(holdsMs, () => (this.#seenExpired = true));
   }
 
-  /** We hold the lease; the time counts from before the request was sent. */
+  /** Starts or extends leadership, counting from before the request was sent. */
   #hold(begun: number): void {
     const { clock } = this.#options;
     this.#end?.cancel();
@@ -236,14 +237,14 @@ export class Elector {
     if (!this.leading) return;
     this.#state = 'waiting';
     this.#end?.cancel();
-    this.#options.logger.error({ reason }, 'this operator does not lead any more');
+    this.#options.logger.error({ reason }, 'lost leadership');
     this.#tellLost();
   }
 
   #tellLost(): void {
     const { logger } = this.#options;
     this.#ended = (async () => this.#options.lost())().catch((error: unknown) => {
-      logger.error({ error }, 'the work of the leader did not end well');
+      logger.error({ error }, 'failed to stop the work of the leader');
     });
   }
 
@@ -260,7 +261,7 @@ export class Elector {
     } catch (error) {
       logger.warn(
         { error: (error as Error).message },
-        'the lease was not released; another takes over when it ends',
+        'failed to release the lease; another operator takes over when it expires',
       );
     }
   }

@@ -13,7 +13,7 @@ export interface LeaseSpec {
 /** An object that at most one process holds at a time. */
 export type Lease = KubeObject<LeaseSpec>;
 
-/** The kind Lease, with its name in URLs. */
+/** The Lease resource type. */
 export const LEASE: KubeType<Lease> = {
   apiVersion: 'coordination.k8s.io/v1',
   kind: 'Lease',

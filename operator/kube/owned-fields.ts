@@ -6,7 +6,7 @@ interface Fields {
   readonly [step: string]: Fields;
 }
 
-/** Metadata that nobody owns. */
+/** Metadata fields that no manager owns. */
 const UNOWNED_METADATA = new Set([
   'name',
   'namespace',
@@ -19,8 +19,8 @@ const UNOWNED_METADATA = new Set([
 ]);
 
 /**
- * The fields of an object that we own by server-side apply, without those of its subresources. The API server removes a
- * field from them as soon as anybody else changes its value. So as long as they are the same, nobody has.
+ * The fields that the operator owns by server-side apply, excluding subresources. The API server removes a field from
+ * this set when another manager changes its value, so an unchanged set means unchanged values.
  */
 export function ownedFields(live: KubeObject): object | undefined {
   return live.metadata.managedFields?.find(
@@ -33,11 +33,11 @@ export function ownedFields(live: KubeObject): object | undefined {
 }
 
 /**
- * The first field of `desired` that we don't own in `live`, because it is missing, or somebody else has changed it;
- * undefined if we own all of them.
+ * The first field of `desired` that the operator does not own in `live`, because it is missing or another manager has
+ * changed it; undefined if there is none.
  *
- * Values are not compared, because the server may write them differently: `1000m` as `1`, with defaults filled in,
- * without empty values.
+ * Values are not compared, because the server normalizes them: `1000m` becomes `1`, defaults are filled in, and empty
+ * values are dropped.
  */
 export function firstFieldLost(desired: KubeObject, live: KubeObject): string | undefined {
   const fields = ownedFields(live) as Fields | undefined;
@@ -52,10 +52,10 @@ export function firstFieldLost(desired: KubeObject, live: KubeObject): string | 
 
 function lost(value: unknown, fields: Fields | undefined, path: string): string | undefined {
   if (value === undefined || value === null) return undefined;
-  // An empty list that others may add to owns nothing.
+  // An empty non-atomic list has no owned fields.
   if (fields === undefined && Array.isArray(value) && value.length === 0) return undefined;
   if (fields === undefined) return path;
-  // A leaf, or something that can only be owned as a whole.
+  // A leaf, or an atomic map or list.
   if (Object.keys(fields).every((step) => step === '.')) return undefined;
   if (typeof value !== 'object') return path;
   for (const [name, item, field] of Array.isArray(value)
@@ -91,7 +91,7 @@ function itemsOf(items: readonly unknown[], fields: Fields): Step[] {
   });
 }
 
-/** The step that stands for a list item. The server fills in keys with a default, such as `protocol: TCP`. */
+/** The FieldsV1 key of a list item. The server fills in omitted keys that have a default, such as `protocol: TCP`. */
 function stepOf(
   item: Record<string, unknown>,
   keyed: readonly { readonly step: string; readonly keys: Record<string, unknown> }[],

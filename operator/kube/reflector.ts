@@ -7,11 +7,11 @@ import { isExpired, KubeError } from './errors.ts';
 import type { Kube, KubeType, Selection, Watch } from './kube.ts';
 import { isLater } from './store.ts';
 
-/** Receives what a reflector sees. Nothing here may throw. */
+/** Receives the changes that a reflector observes. No callback may throw. */
 export interface Reflection<T extends KubeObject> {
   /**
-   * All objects at `resourceVersion`; others had been deleted by then. `regressed`: the server has gone back in time
-   * for good, because it was restored from a backup, so versions can't be compared with earlier ones.
+   * All objects at `resourceVersion`; any others had been deleted by then. `regressed` means that the server was
+   * restored from a backup, so its versions can't be compared with earlier ones.
    */
   replaced(objects: readonly T[], resourceVersion: string, regressed: boolean): void;
   /** The object is new, or has changed. */
@@ -29,16 +29,16 @@ export interface ReflectorOptions<T extends KubeObject> {
   readonly random: Random;
   readonly logger: Logger;
   readonly into: Reflection<T>;
-  /** Called after every failure. The reflector then tries again, unless it is stopped. */
+  /** Called after every failure. The reflector then retries, unless it is stopped. */
   readonly failed?: (error: KubeError) => void;
-  /** The most objects per page of a list. Default: 500. */
+  /** Maximum number of objects per list page. Default: 500. */
   readonly pageSize?: number;
   /**
-   * After how much silence a watch is reopened, in milliseconds; it may also take twice as long. The connection may be
-   * dead, but silence is no failure: servers need not send bookmarks. Default: 90 s.
+   * A watch without events is reopened after one to two times this duration, because its connection may be dead.
+   * Silence is not a failure: servers need not send bookmarks. Default: 90 s.
    */
   readonly silenceMs?: number;
-  /** Delays after failures. Default: from 0.5 s, doubling up to 30 s, half of it random. */
+  /** Retry delays. Default: from 0.5 s, doubling up to 30 s, with 50 % jitter. */
   readonly backoff?: BackoffOptions;
 }
 
@@ -59,25 +59,25 @@ type State =
   | { readonly kind: 'waiting'; readonly timer: Timer };
 
 const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 30_000 };
-/** The longest delay that a server may ask for, in milliseconds. */
+/** Upper bound on the server's `Retry-After`. */
 const MAX_RETRY_AFTER_MS = 120_000;
-/** The server ends a watch after one to two times this, in seconds, so that watches spread over its replicas. */
+/** The server ends a watch after one to two times this duration, so that watches spread over its replicas. */
 const WATCH_SECONDS = 300;
-/** A watch that stayed open this long, in milliseconds, has worked, even if it reported nothing. */
+/** A watch that stayed open this long counts as successful, even without events. */
 const HEALTHY_WATCH_MS = 5000;
-/** How many lists in a row may be older than what was seen before. After that, the old state is accepted. */
+/** After this many consecutive lists older than the newest version seen, the older state is accepted. */
 const MAX_STALE_LISTS = 4;
-/** After so many silent watches in a row, the version from which they started is given up. */
+/** After this many consecutive silent watches, their start version is discarded and the objects are relisted. */
 const MAX_SILENT_WATCHES = 2;
-/** How many lists may expire between two pages. After that, everything is requested at once. */
+/** After this many lists have expired between pages, all objects are requested without pagination. */
 const MAX_EXPIRED_LISTS = 2;
 
 /**
- * Follows all objects of one kind: lists them page by page, then watches from there.
+ * Lists all objects of one kind page by page, then watches them, like client-go's reflector.
  *
- * It continues for ever, whatever fails. A watch that has ended, broken or fallen silent is resumed from the last
- * version that was seen. Only if the server no longer has that version, everything is listed again. An object counts as
- * deleted only if a watch has said so, or a complete list does not have it.
+ * It retries every failure. A watch that has ended, broken or gone silent resumes from the last version seen. The
+ * objects are relisted if the server no longer has that version. An object counts as deleted only if a watch reports
+ * the deletion, or a complete list lacks the object.
  */
 export class Reflector<T extends KubeObject> {
   readonly #options: ReflectorOptions<T>;
@@ -99,17 +99,17 @@ export class Reflector<T extends KubeObject> {
     this.#silenceMs = options.silenceMs ?? 90_000;
   }
 
-  /** Whether everything has been seen once. From then on, an object that is missing does not exist. */
+  /** Whether the first list is complete. From then on, a missing object does not exist. */
   get synced(): boolean {
     return this.#synced;
   }
 
-  /** Why it may be behind; undefined if it is not. */
+  /** Why the reported state may be stale; undefined if it is current. */
   get failure(): KubeError | undefined {
     return this.#failure;
   }
 
-  /** Everything up to this version has been reported. */
+  /** All changes up to this version have been reported. */
   get version(): string | undefined {
     return this.#newest;
   }
@@ -160,13 +160,16 @@ export class Reflector<T extends KubeObject> {
       this.#retry(
         new KubeError(
           'unavailable',
-          `the list is of version ${version}, but ${this.#newest} was seen before`,
+          `the list has resource version ${version}, but ${this.#newest} was already seen`,
         ),
       );
       return;
     }
     if (stale)
-      logger.warn({ kind: type.kind, version, newest: this.#newest }, 'the API server has gone back in time');
+      logger.warn(
+        { kind: type.kind, version, newest: this.#newest },
+        'the resource version of the API server has decreased',
+      );
     this.#staleLists = 0;
     this.#silentWatches = 0;
     this.#version = version;
@@ -180,7 +183,7 @@ export class Reflector<T extends KubeObject> {
       return;
     }
     this.#synced = true;
-    // The receiver may have stopped us.
+    // The listener may have stopped this reflector.
     if (this.#state === state) this.#watch(version);
   }
 
@@ -226,7 +229,7 @@ export class Reflector<T extends KubeObject> {
     );
   }
 
-  /** The watch is alive, and has reported everything up to this version. */
+  /** Records that the watch is alive, and has reported all changes up to this version. */
   #hear(version: string | undefined): void {
     if (this.#state.kind !== 'watching') return;
     this.#state.heard = true;
@@ -243,21 +246,21 @@ export class Reflector<T extends KubeObject> {
     if (healthy) this.#attempts = 0;
     if (isExpired(error)) {
       this.#version = undefined;
-      // The first time, list again at once, as the server has asked for it. Repetitions count as failures.
+      // Relist immediately the first time, as the server requires. Repeated expiries count as failures.
       if (this.#attempts++ === 0) this.#proceed();
       else this.#retry(error);
     } else if (healthy && (error === undefined || isDisconnect(error))) {
-      // Load balancers cut idle connections. If the server is gone, the next watch fails.
+      // Load balancers close idle connections. If the server is down, the next watch fails.
       if (!heard) this.#doubt();
       this.#proceed();
     } else if (error !== undefined) {
       if (error instanceof KubeError && error.code === 'deadline') this.#doubt();
       this.#retry(error);
     } else if (heard) this.#proceed();
-    else this.#retry(new KubeError('unavailable', 'the API server ended a watch before it said anything'));
+    else this.#retry(new KubeError('unavailable', 'the API server ended a watch before sending any event'));
   }
 
-  /** Starts a timer that checks whether the watch is still alive. */
+  /** Starts the timer that detects a dead watch. */
   #listen(): Timer {
     return this.#options.clock.after(this.#silenceMs, () => {
       const state = this.#state;
@@ -278,8 +281,8 @@ export class Reflector<T extends KubeObject> {
   }
 
   /**
-   * Gives up the version after some silence: a server restored from a backup has not reached it yet, and reports
-   * nothing.
+   * Forces a relist after repeated silence: a server restored from a backup has not reached the watched version yet,
+   * and sends no events.
    */
   #doubt(): void {
     if (++this.#silentWatches >= MAX_SILENT_WATCHES) this.#version = undefined;
@@ -295,7 +298,7 @@ export class Reflector<T extends KubeObject> {
     const delayMs = Math.max(told, backoff(attempt, options, random.float()));
     logger.warn(
       { kind: type.kind, attempt, delayMs: Math.round(delayMs), error: failure.message },
-      'can not follow the objects of this kind; trying again',
+      'list or watch failed; retrying',
     );
     this.#enter({ kind: 'waiting', timer: clock.after(delayMs, () => this.#proceed()) });
     this.#options.failed?.(failure);

@@ -1,7 +1,7 @@
 import type { KubeObject } from '../api/object.ts';
 import { keyOf } from '../api/object.ts';
 
-/** The values under which an index finds an object. */
+/** Returns the index keys of an object. */
 export type IndexOf<T> = (object: T) => readonly string[];
 
 /** Objects of one kind, by `namespace/name` and by any other index. Pure. */

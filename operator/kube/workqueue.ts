@@ -4,38 +4,37 @@ import type { Random } from '../../src/std/clock.ts';
 
 /** Options of a {@link WorkQueue}. */
 export interface WorkQueueOptions {
-  /** Delays between failed attempts for a key. Default: from 0.5 s, doubling up to 5 min, half of it random. */
+  /** Retry delays per key. Default: from 0.5 s, doubling up to 5 min, with 50 % jitter. */
   readonly backoff?: BackoffOptions;
   readonly random: Random;
-  /** Called when a key was taken, so long after it had become ready. */
+  /** Called when a key is taken, with the time that it spent ready in the queue. */
   readonly taken?: ((waitedMs: number) => void) | undefined;
 }
 
 const BACKOFF: BackoffOptions = { initialMs: 500, maxMs: 300_000 };
 
 /**
- * Decides which key to work on next. No key is worked on twice at the same time, nor more often than necessary.
+ * A deduplicating queue of keys with delays and per-key backoff. A key is never processed twice concurrently.
  *
- * A key is idle, waiting for a time, ready, or taken. Adding it makes it ready; if it is taken, that happens after
- * {@link done}. Keys are taken in the order in which they became ready. A waiting key has a single due time, the
- * earliest that was asked for. Taking the key cancels it, because whoever works on the key sees its whole state, and
- * says again what to wait for.
+ * A key is idle, waiting, ready or taken. Adding a key makes it ready; for a taken key, that happens after {@link
+ * done}. Keys are taken in the order in which they became ready. A waiting key has one due time, the earliest
+ * requested. Taking the key cancels that time, because the caller sees the key's whole state and schedules it again.
  *
- * Pure: times are passed in as milliseconds of any clock, and if that is set back, nothing is delayed. The caller calls
- * {@link take} until there is nothing left, then waits until {@link nextDue} or the next {@link add}.
+ * Pure: times are passed in as milliseconds of any clock, and setting that clock back delays nothing. The caller calls
+ * {@link take} until it returns undefined, then waits until {@link nextDue} or the next {@link add}.
  */
 export class WorkQueue {
   readonly #backoff: BackoffOptions;
   readonly #random: Random;
   readonly #told: WorkQueueOptions['taken'];
-  /** Ready keys, with the time since when they are, in order. */
+  /** Ready keys in order, with the time at which each became ready. */
   readonly #ready = new Map<string, number>();
   /** Waiting keys, with their due times. As there are only a few hundred, they are not sorted. */
   readonly #waiting = new Map<string, number>();
-  /** Keys that are being worked on, with the times when they are due again. */
+  /** Keys in progress, with the time at which each is due again. */
   readonly #taken = new Map<string, number>();
   readonly #attempts = new Map<string, number>();
-  /** Internal times never go back. This is how far they are ahead of the caller's clock, and the latest one. */
+  /** Internal time is monotonic: its offset from the caller's clock, and its latest value. */
   #ahead = 0;
   #latest = -Infinity;
 
@@ -99,7 +98,7 @@ export class WorkQueue {
     return undefined;
   }
 
-  /** The work on a key has ended, successfully or not. */
+  /** Marks a taken key as finished, successfully or not. */
   done(key: string, now: number): void {
     const againAt = this.#taken.get(key);
     if (againAt === undefined) return;

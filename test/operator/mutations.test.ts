@@ -15,7 +15,7 @@ import { SeededRandom } from '../support/random.ts';
 import { madeSecrets, NATS_KEYS, START } from './plan/support.ts';
 
 const COUNT = 250;
-/** Values that some field has, and others must not have. */
+/** Values that are valid for some fields and invalid for others. */
 const VALUES = [
   ...[
     -1,
@@ -79,7 +79,7 @@ function nested(path: string, value: unknown): object {
     .reduce<unknown>((inner, name) => ({ [name]: inner }), value) as object;
 }
 
-/** What the operator would make of it. */
+/** The objects that the operator would plan for the cluster. */
 function objectsOf(object: KubeObject): unknown {
   const key = { keys: ['tokens', 'tls.crt', 'tls.key', 'ca.crt'], fingerprint: 'f' };
   const cluster = readBrokerCluster(object);
@@ -101,7 +101,7 @@ function objectsOf(object: KubeObject): unknown {
   }).apply;
 }
 
-test(`of ${COUNT} changes at random the API server refuses the bad with a reason, and the good can be taken back`, async () => {
+test(`of ${COUNT} random spec changes, invalid ones are rejected with a reason, and valid ones can be reverted`, async () => {
   const random = new SeededRandom(5);
   const pick = <T>(items: readonly T[]): T => items[random.below(items.length)]!;
   const made = await kube.create(BROKER_CLUSTER, {
@@ -125,7 +125,7 @@ test(`of ${COUNT} changes at random the API server refuses the bad with a reason
       continue;
     }
     tally.taken++;
-    // What the API server takes the operator can read, and make something of.
+    // The operator must be able to read and plan whatever the API server accepts.
     if (!isDeepStrictEqual(objectsOf(changed), original)) tally.changed++;
     const { resourceVersion } = changed.metadata;
     const back = { ...made, metadata: { ...made.metadata, resourceVersion } };
@@ -134,7 +134,7 @@ test(`of ${COUNT} changes at random the API server refuses the bad with a reason
       const restored = await kube.raw<KubeObject>({ method: 'PUT', path, body: back });
       expect(objectsOf(restored)).toEqual(original);
     } catch (error) {
-      // Some things may only grow: a new object then.
+      // Some values can only grow, so continue with a new object.
       expect((error as KubeError).message).toMatch(/can't be (lowered|changed)|must stay/);
       await kube.delete(BROKER_CLUSTER, made.metadata);
       const { uid: _, resourceVersion: __, ...metadata } = made.metadata;

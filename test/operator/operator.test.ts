@@ -24,7 +24,7 @@ import { KubeFaults } from '../support/kube-faults.ts';
 import { CONFIG_MAP, CUSTOM_RESOURCE_DEFINITION, POD, STATEFUL_SET } from '../support/kube-objects.ts';
 import { SeededRandom } from '../support/random.ts';
 
-/** A cluster that is quick to look at itself, and that changes as fast as it may. */
+/** A small cluster with the shortest reconciliation interval. */
 const QUICK = {
   image: 'agenthub:1',
   durability: { replicas: 1 },
@@ -38,7 +38,7 @@ const NO_MANNERS = {
 
 let server: KubeApiServer;
 let proxy: KubeFaults;
-/** Past the proxy: for the test and the workloads. */
+/** Bypasses the proxy: for the test and the workloads. */
 let direct: KubeClient;
 let workloads: FakeWorkloads;
 let operator: Operator;
@@ -47,7 +47,7 @@ let count = 0;
 let stepping: Promise<void> | undefined;
 let stopStepping = false;
 
-/** Where the operator is. */
+/** The operator's namespace. */
 const OPERATORS = 'operators';
 const NAMESPACE = { apiVersion: 'v1', kind: 'Namespace', plural: 'namespaces', namespaced: false };
 
@@ -61,7 +61,7 @@ beforeAll(async () => {
   await giveRights();
 }, 90_000);
 
-/** Gives the operator the rights that it has by the chart. */
+/** Grants the operator the permissions of the chart. */
 async function giveRights(): Promise<void> {
   const rendered = execFileSync(join(import.meta.dirname, '../../.tools/bin/helm'), [
     ...['template', 'agenthub', join(import.meta.dirname, '../../charts/agenthub')],
@@ -90,7 +90,7 @@ beforeEach(async () => {
   stopStepping = false;
   stepping = (async () => {
     while (!stopStepping) {
-      // What the operator does meanwhile may get in the way.
+      // A concurrent write of the operator may cause a conflict.
       await workloads.step().catch(() => undefined);
       await new Promise((resolve) => setTimeout(resolve, 100));
     }
@@ -109,13 +109,13 @@ function client(file: string): KubeClient {
   return kubeClient(file, 10_000);
 }
 
-/** Waits until something is so; asks now and then, so that the API server has time for others. */
+/** Waits for a condition, polling slowly so that the API server has time for other clients. */
 async function eventually(holds: () => boolean | Promise<boolean>, timeoutMs = 30_000): Promise<void> {
   const deadline = performance.now() + timeoutMs;
   while (!(await holds())) {
     if (performance.now() > deadline) {
       const { conditions } = await status().catch(() => ({ conditions: [] }));
-      throw new Error(`not so within ${timeoutMs / 1000} s: ${JSON.stringify(conditions)}`);
+      throw new Error(`condition not met within ${timeoutMs / 1000} s: ${JSON.stringify(conditions)}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
@@ -149,7 +149,7 @@ async function stopOperator(): Promise<void> {
   operatorClient.close();
 }
 
-/** A clock that goes so many times as fast as that of the machine. */
+/** A clock that runs `times` as fast as the system clock. */
 function hastened(times: number): Clock {
   const start = systemClock.now();
   return {
@@ -199,7 +199,7 @@ const textsOf = ({ data = {} }: SecretObject): Record<string, string> =>
     Object.entries(data).map(([key, value]) => [key, Buffer.from(value, 'base64').toString()]),
   );
 
-/** The configuration that the NATS servers are made with now. */
+/** The current configuration of the NATS servers. */
 const natsConfig = async (): Promise<string> => {
   const set = await direct.get(STATEFUL_SET, at('hub-nats'));
   const { template } = set.spec as {
@@ -209,7 +209,7 @@ const natsConfig = async (): Promise<string> => {
   return (await direct.get(CONFIG_MAP, at(name))).data?.['nats.conf'] ?? '';
 };
 
-/** As much of cert-manager's definition as there has to be. */
+/** A minimal version of cert-manager's Certificate CRD. */
 function certificateCrd(): KubeObject {
   const schema = {
     openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true },
@@ -240,7 +240,7 @@ const writes = (): number =>
     .length;
 
 describe('the operator, on a real API server', () => {
-  test('makes a cluster, and then writes nothing more', async () => {
+  test('creates a cluster, and then makes no more writes', async () => {
     await make();
     await phase('Ready');
     expect(await status()).toMatchObject({ ready: '3/3', brokers: 3, natsReady: '1/1' });
@@ -253,13 +253,13 @@ describe('the operator, on a real API server', () => {
     await eventually(() => operator.depth === 0);
     const before = writes();
     const looked = proxy.seen.length;
-    // It looks again every five seconds, and whenever something changes.
+    // The operator reconciles every five seconds, and on every change.
     await direct.patch(POD, at('hub-default-0'), { metadata: { annotations: { touched: 'yes' } } });
     await eventually(() => proxy.seen.length > looked + 2, 30_000);
     expect(writes()).toBe(before);
   }, 120_000);
 
-  test('looks at a steady cluster for ten minutes, again and again, and writes nothing', async () => {
+  test('makes no writes while it reconciles a stable cluster for ten minutes', async () => {
     workloads.load = 100;
     await make({
       autoscaling: { mode: 'Auto', intervalSeconds: 5 },
@@ -274,11 +274,11 @@ describe('the operator, on a real API server', () => {
     const end = clock.now() + 600_000;
     await eventually(() => clock.now() >= end, 60_000);
     expect(writes()).toBe(before.writes);
-    // Three brokers, some hundred times; a machine that is busy does not get to all of it.
+    // Several hundred polls of three brokers; a busy machine manages fewer.
     expect(workloads.asked).toBeGreaterThan(before.asked + 100);
   }, 180_000);
 
-  test('scales up at once, and down one drained broker after the other', async () => {
+  test('scales up at once, and scales down one drained broker at a time', async () => {
     await make();
     await phase('Ready');
     await change({ replicas: 5 });
@@ -294,7 +294,7 @@ describe('the operator, on a real API server', () => {
     await eventually(() => Object.keys(workloads.shardsOf).sort().join() === 'hub-default-0,hub-default-1');
   }, 180_000);
 
-  test('follows the load', async () => {
+  test('autoscales with the load', async () => {
     await make({
       autoscaling: {
         ...NO_MANNERS,
@@ -361,7 +361,7 @@ describe('the operator, on a real API server', () => {
     expect(await eventReasons()).not.toContain('Draining');
   }, 120_000);
 
-  test('stops at an image that can not be had, and goes back', async () => {
+  test("halts an update whose image can't be pulled, and rolls back", async () => {
     await make();
     await phase('Ready');
     await change({ image: `agenthub:${BROKEN}` });
@@ -378,7 +378,7 @@ describe('the operator, on a real API server', () => {
     expect(workloads.history.lossy).toEqual([]);
   }, 180_000);
 
-  test('says what the API server refuses, and restarts nobody for it', async () => {
+  test('reports a write that the API server rejects, and restarts no pod for it', async () => {
     await make();
     await phase('Ready');
     const before = await uids();
@@ -390,7 +390,7 @@ describe('the operator, on a real API server', () => {
     const looked = proxy.seen.length;
     await eventually(() => proxy.seen.length > looked + 10, 60_000);
     expect(await uids()).toEqual(before);
-    // And finds its pods whatever labels they get.
+    // The operator finds its pods whatever labels they get.
     const labels = { 'app.kubernetes.io/managed-by': 'somebody' };
     await change({ podTemplate: { metadata: { labels }, spec: { tolerationz: null } } });
     await eventually(async () => (await status()).pools?.[0]?.updated === 3, 90_000);
@@ -398,7 +398,7 @@ describe('the operator, on a real API server', () => {
     expect(workloads.history.lossy).toEqual([]);
   }, 240_000);
 
-  test('enlarges the volumes of NATS, and lets it fill them when they have grown', async () => {
+  test('expands the NATS volumes, and raises the storage limit once they have grown', async () => {
     const storage = { apiVersion: 'storage.k8s.io/v1', kind: 'StorageClass' };
     await direct.create({ ...storage, plural: 'storageclasses', namespaced: false }, {
       ...storage,
@@ -442,7 +442,7 @@ describe('the operator, on a real API server', () => {
     await expect(change(managed('10Gi'))).rejects.toThrow("can't be lowered");
   }, 240_000);
 
-  test('has pools with rules of their own, and removes one only when nothing is left in it', async () => {
+  test('manages pools with placement rules, and removes a pool only when it is empty', async () => {
     const main = { name: 'default' };
     const ocr = { name: 'ocr', replicas: 1, rules: [{ taskTypes: 'ocr-*' }, { region: 'eu-west' }] };
     workloads.queued.set('ocr', 3);
@@ -468,7 +468,7 @@ describe('the operator, on a real API server', () => {
     expect((await status()).placement).toBeUndefined();
   }, 180_000);
 
-  test('puts back what somebody has changed or deleted', async () => {
+  test('restores child objects that were changed or deleted', async () => {
     await make();
     await phase('Ready');
     await direct.patch(STATEFUL_SET, at('hub-default'), { spec: { replicas: 9 } });
@@ -485,7 +485,7 @@ describe('the operator, on a real API server', () => {
     );
   }, 120_000);
 
-  test('made again at once it waits until what the former one had is gone, and has tokens of its own', async () => {
+  test("waits for a deleted cluster's objects to disappear before recreating it with new tokens", async () => {
     await make();
     await phase('Ready');
     const token = async () => textsOf(await direct.get(SECRET, at('hub-internal')))['admin-token'];
@@ -494,7 +494,7 @@ describe('the operator, on a real API server', () => {
     const { uid } = (await make()).metadata;
     await eventually(async () => (await condition('Progressing'))?.reason === 'FormerLeaving');
     expect(await condition('Degraded')).toMatchObject({ status: 'False' });
-    // As Kubernetes collects garbage.
+    // Simulates garbage collection.
     for (const type of [SECRET, ...CHILDREN]) {
       for (const object of (await direct.list(type, { namespace })).items) {
         const owner = controllerOf(object);
@@ -507,7 +507,7 @@ describe('the operator, on a real API server', () => {
     expect(await condition('Ready')).toMatchObject({ status: 'True' });
   }, 120_000);
 
-  test('says so while it is deleted, if a finalizer of somebody else keeps it', async () => {
+  test('reports the phase Deleting while a foreign finalizer keeps the cluster', async () => {
     await make();
     await phase('Ready');
     await direct.patch(BROKER_CLUSTER, at('hub'), { metadata: { finalizers: ['example.org/backup'] } });
@@ -516,7 +516,7 @@ describe('the operator, on a real API server', () => {
     await direct.patch(BROKER_CLUSTER, at('hub'), { metadata: { finalizers: null } });
   }, 120_000);
 
-  test('says which webhook of somebody else does not answer, and that a quota lets it make no Secrets', async () => {
+  test('reports an unresponsive admission webhook, and a quota that forbids Secrets', async () => {
     const webhooks = {
       apiVersion: 'admissionregistration.k8s.io/v1',
       kind: 'ValidatingWebhookConfiguration',
@@ -551,7 +551,7 @@ describe('the operator, on a real API server', () => {
     await phase('Ready');
   }, 180_000);
 
-  test('does not quarrel for ever with a controller that wants something else, and names it', async () => {
+  test('backs off from a controller that keeps reverting a field, and names that controller', async () => {
     await make();
     await phase('Ready');
     let quarrels = true;
@@ -572,7 +572,7 @@ describe('the operator, on a real API server', () => {
     })();
     await eventually(async () => (await condition('Degraded'))?.status === 'True');
     expect((await condition('Degraded'))?.message).toContain(
-      'labeller changes metadata.labels.app.kubernetes.io/part-of',
+      'labeller keeps reverting metadata.labels.app.kubernetes.io/part-of',
     );
     const before = writes();
     const looked = proxy.seen.length;
@@ -582,7 +582,7 @@ describe('the operator, on a real API server', () => {
     await other;
   }, 180_000);
 
-  test('exchanges the credential with NATS when it is told to, and at no other time', async () => {
+  test('rotates the NATS credential on request, and at no other time', async () => {
     const seeds = async () => textsOf(await direct.get(SECRET, at('hub-nats-credentials')));
     const wish = (value: string) =>
       direct.patch(BROKER_CLUSTER, at('hub'), {
@@ -594,7 +594,7 @@ describe('the operator, on a real API server', () => {
     workloads.natsUser = natsPublicKey(first['seed']!);
     expect(await natsConfig()).toContain(workloads.natsUser);
 
-    // Whoever can't see it makes no other one.
+    // An operator that can't read the Secret must not generate another credential.
     proxy.plan = ({ path }) => (path.includes('/secrets/') ? { kind: 'refuse', status: 500 } : undefined);
     await stopOperator();
     await startOperator();
@@ -611,7 +611,7 @@ describe('the operator, on a real API server', () => {
     expect(await condition('Progressing')).toMatchObject({ status: 'True' });
     await eventually(async () => (await condition('Progressing'))?.reason === 'NatsRotating', 60_000);
 
-    // The former one is good until the last broker has taken the new one, and then it is not.
+    // The old credential is valid until the last broker uses the new one.
     workloads.natsUser = natsPublicKey(second['seed']!);
     await eventually(async () => (await seeds())['former'] === undefined, 60_000);
     await phase('Ready');
@@ -620,13 +620,13 @@ describe('the operator, on a real API server', () => {
     expect(workloads.history.mostAway).toBe(0);
   }, 240_000);
 
-  test('asks cert-manager for a certificate, as soon as it is there', async () => {
+  test('requests a certificate as soon as cert-manager is installed', async () => {
     await make({ tls: { issuerRef: { name: 'house' } } });
     await phase('Degraded');
     expect(await condition('Degraded')).toMatchObject({ reason: 'CertManagerNotFound' });
     await direct.create(CUSTOM_RESOURCE_DEFINITION, certificateCrd());
     await eventually(() => direct.serves(CERTIFICATE));
-    // It looks for such kinds when it starts, and every minute.
+    // The operator discovers optional kinds at startup, and every minute.
     await stopOperator();
     await startOperator();
     await eventually(async () => (await condition('Degraded'))?.reason === 'CertificateNotIssued', 60_000);
@@ -644,14 +644,14 @@ describe('the operator, on a real API server', () => {
       stringData: { 'tls.crt': CERTIFICATE_PEM, 'tls.key': KEY_PEM },
     } as KubeObject);
     await phase('Ready');
-    // And goes on without it.
+    // The operator keeps working after cert-manager is uninstalled.
     await direct.delete(CUSTOM_RESOURCE_DEFINITION, { name: 'certificates.cert-manager.io' });
     await eventually(async () => !(await direct.serves(CERTIFICATE)));
     await change({ replicas: 4 });
     await eventually(async () => (await replicas()) === 4);
   }, 180_000);
 
-  test('says so if the definition of BrokerCluster is too old for it, and if it may, first brings it up to date', async () => {
+  test('reports an outdated BrokerCluster CRD, or upgrades it first if permitted', async () => {
     const definition = brokerClusterCrd() as KubeObject;
     const path = pathOf(CUSTOM_RESOURCE_DEFINITION, { name: definition.metadata.name });
     const edit = (...body: object[]) =>
@@ -671,7 +671,7 @@ describe('the operator, on a real API server', () => {
     await eventually(async () => (await condition('Degraded'))?.reason !== 'StatusNotAccepted', 20_000);
   }, 120_000);
 
-  test('asks the API server who signs the tokens of service accounts', async () => {
+  test('discovers the issuer of service account tokens from the API server', async () => {
     await make({ auth: { serviceAccounts: {} } });
     await phase('Ready');
     const { items } = await direct.list(CONFIG_MAP, { namespace });
@@ -681,7 +681,7 @@ describe('the operator, on a real API server', () => {
     expect(config).toContain('issuer: https://kubernetes.default.svc');
   }, 120_000);
 
-  test('says which Secret is missing, and goes on when it is there', async () => {
+  test('reports a missing Secret, and continues once it exists', async () => {
     await make({ auth: { tokens: { secretName: 'agents' } } });
     await phase('Degraded');
     expect(await condition('Degraded')).toMatchObject({ reason: 'SecretNotFound' });
@@ -695,8 +695,8 @@ describe('the operator, on a real API server', () => {
   }, 120_000);
 });
 
-describe('in trouble', () => {
-  /** Everything goes wrong now and then. */
+describe('under faults', () => {
+  /** Injects every kind of fault at random. */
   function storm(seed: number): void {
     const random = new SeededRandom(seed);
     proxy.plan = ({ watch }) => {
@@ -713,7 +713,7 @@ describe('in trouble', () => {
     };
   }
 
-  test('with the API server it ends at the same, and no broker goes that still has something', async () => {
+  test('converges despite API errors, and removes only drained brokers', async () => {
     storm(1);
     await make();
     await eventually(async () => (await status().catch(() => undefined))?.ready === '3/3', 90_000);
@@ -729,12 +729,12 @@ describe('in trouble', () => {
     expect(workloads.history.lossy).toEqual([]);
   }, 300_000);
 
-  test('killed again and again while it removes brokers, it goes on where it was', async () => {
+  test('resumes a scale-down after being killed repeatedly', async () => {
     await make({ replicas: 6, update: { progressDeadlineSeconds: 600 } });
     await phase('Ready');
     await change({ replicas: 2 });
     for (let kills = 0; (await replicas()) > 2 && kills < 60; kills++) {
-      // At another moment each time.
+      // At a different moment each time.
       await new Promise((resolve) => setTimeout(resolve, 37 * (1 + (kills % 30))));
       await stopOperator();
       await startOperator();
@@ -744,7 +744,7 @@ describe('in trouble', () => {
     expect(workloads.history.lossy).toEqual([]);
   }, 300_000);
 
-  test('ended at each of its writes while it removes brokers, done or not, it goes on where it was', async () => {
+  test('resumes a scale-down after stopping at each write, whether or not the write took effect', async () => {
     await make({ replicas: 10, update: { progressDeadlineSeconds: 600 } });
     await phase('Ready');
     let ends = 0;
@@ -753,7 +753,7 @@ describe('in trouble', () => {
       const done = ends % 2 === 1;
       ended = false;
       proxy.plan = ({ write, path }) => {
-        // Its lease is given up all the same: nobody has to wait until it has run out.
+        // The lease is still released, so the test need not wait for it to expire.
         if (path.includes('/leases')) return undefined;
         if (ended) return { kind: 'reset', done: false };
         if (!write) return undefined;
@@ -781,7 +781,7 @@ describe('in trouble', () => {
     expect(ends).toBeGreaterThanOrEqual(30);
   }, 300_000);
 
-  test('gone while it removes brokers, without a word, it is replaced when its lease has run out', async () => {
+  test('is replaced when its lease expires after it vanished during a scale-down', async () => {
     await make({ replicas: 4, update: { progressDeadlineSeconds: 600 } });
     await phase('Ready');
     const other = newOperator(direct, systemClock);

@@ -54,15 +54,15 @@ const SEEN_MS = 2000;
 export const BROKEN = 'broken';
 
 /**
- * Plays what an API server without nodes lacks: pods of StatefulSets start, become ready and end, and the brokers in
- * them share their shards, and hand them over when they are drained.
+ * Simulates what an API server without nodes lacks: pods of StatefulSets start, become ready and terminate, and their
+ * brokers share shards and hand them over when drained.
  */
 export class FakeWorkloads implements BrokerClient {
   readonly history: History = { lossy: [], mostAway: 0 };
   /** Tasks per second of each shard. */
   load = 0;
   agents = 0;
-  /** How often brokers were asked for their load. */
+  /** Number of `/capacity` calls so far. */
   asked = 0;
   /** The user that brokers report to be logged in to NATS as. */
   natsUser: string | undefined;
@@ -88,7 +88,7 @@ export class FakeWorkloads implements BrokerClient {
     this.#network = network;
   }
 
-  /** Does what controllers and nodes would do now. */
+  /** Runs one step of the simulated controllers and nodes. */
   async step(): Promise<void> {
     const options = { namespace: this.#namespace };
     const sets = (await this.#kube.list(STATEFUL_SET, options)).items as SetObject[];
@@ -210,7 +210,7 @@ export class FakeWorkloads implements BrokerClient {
   #answer<T>({ ip, token }: PodAddress, answer: (pod: FakePod) => T): Promise<T> {
     const pod = this.#byIp.get(ip);
     if (pod === undefined || !pod.works || this.mute.has(pod.name)) {
-      return Promise.reject(new HubError('unavailable', 'no answer within 3 s'));
+      return Promise.reject(new HubError('unavailable', 'no response within 3 s'));
     }
     if (token === undefined) return Promise.reject(new HubError('unauthenticated', 'a token is needed'));
     return Promise.resolve(answer(pod));

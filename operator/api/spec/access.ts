@@ -23,29 +23,29 @@ export const tls = ruled(
             .min(1)
             .max(253)
             .default('cert-manager.io')
-            .describe('API group of the issuer; another one for external issuers.'),
+            .describe('API group of the issuer; change it for external issuers.'),
         })
         .optional()
         .describe(
-          'Issuer of cert-manager. The operator requests a certificate for the names of the Services, in the Secret `<cluster>-tls`, and cert-manager renews it.',
+          'A cert-manager issuer. The operator requests a certificate for the names of the Services, in the Secret `<cluster>-tls`, and cert-manager renews it.',
         ),
       dnsNames: z
         .array(z.string().min(1).max(253))
         .max(32)
         .default([])
-        .describe('Further names in that certificate, such as that of a load balancer.'),
-      clientCa: secretKey('ca.crt', 'Authorities that sign the certificates of agents.').optional(),
+        .describe('Additional DNS names in the issued certificate, such as that of a load balancer.'),
+      clientCa: secretKey('ca.crt', 'CAs that sign the certificates of agents.').optional(),
     })
     .optional()
     .describe('Encrypts the gRPC and HTTP ports. Changes in the Secrets need no restart.'),
   {
     rule: 'has(self.secretName) != has(self.issuerRef)',
     message:
-      'give one of secretName, a certificate that you have, and issuerRef, one that cert-manager makes',
+      'give one of secretName (an existing certificate) and issuerRef (a certificate from cert-manager)',
   },
   {
     rule: 'has(self.issuerRef) || !has(self.dnsNames) || self.dnsNames.size() == 0',
-    message: 'dnsNames are for the certificate of issuerRef; that of secretName has its names already',
+    message: 'dnsNames apply only to issuerRef; the certificate in secretName already has its names',
     fieldPath: '.dnsNames',
   },
 );
@@ -70,14 +70,14 @@ const jwt = ruled(
       .max(2048)
       .regex(/^https?:\/\/[^/]/)
       .optional()
-      .describe('URL of the keys of the issuer. Brokers must be able to reach it.'),
+      .describe("URL of the issuer's JSON Web Key Set. Brokers must be able to reach it."),
     jwks: secretKey(
       'jwks.json',
       'Keys of the issuer, as a JSON Web Key Set. Reloaded when they change.',
     ).optional(),
     ca: secretKey(
       'ca.crt',
-      'Authorities that sign the certificate of jwksUrl. Default: the public ones.',
+      'CAs that sign the certificate of jwksUrl. Default: the system root CAs.',
     ).optional(),
     // A default would change the spec of existing clusters, and so replace their brokers.
     requiredClaims: z
@@ -87,18 +87,21 @@ const jwt = ruled(
         'Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`. Needs brokers newer than 0.1.0.',
       ),
     nameClaim: claim('sub', 'Claim with the name of the agent.'),
-    groupsClaim: claim('groups', 'Claim with its groups. Claims may be nested: `realm_access.roles`.'),
+    groupsClaim: claim(
+      'groups',
+      'Claim with the groups of the agent. Claims may be nested: `realm_access.roles`.',
+    ),
     namespaceClaim: z
       .string()
       .min(1)
       .max(253)
       .optional()
-      .describe('Claim with its namespace in the hub. Without it `namespaces` decides.'),
+      .describe("Claim with the agent's AgentHub namespace. If unset, `namespaces` decides."),
     clockSkewSeconds: seconds(0, 3600, 30, 'Tolerated difference between the clocks of issuer and broker.'),
   }),
   {
     rule: 'has(self.jwks) != has(self.jwksUrl)',
-    message: 'say where the keys of the issuer are: give one of jwksUrl and jwks',
+    message: 'the keys of the issuer are required: give one of jwksUrl and jwks',
   },
   {
     rule: 'has(self.jwksUrl) || !has(self.ca)',
@@ -114,13 +117,13 @@ const serviceAccounts = z.object({
     .min(1)
     .max(512)
     .optional()
-    .describe('Issuer of the tokens. Default: the operator asks the API server.'),
+    .describe('Issuer of the tokens. Default: discovered from the API server.'),
   // A default would change the spec of existing clusters, and so replace their brokers.
   namespaced: z
     .boolean()
     .optional()
     .describe(
-      'Whether the Kubernetes namespace of an agent is also its namespace in the hub. `default` is the default one.',
+      "Whether an agent's Kubernetes namespace is also its AgentHub namespace. `default` maps to the default namespace.",
     ),
   clockSkewSeconds: seconds(0, 3600, 30, 'Tolerated difference between clocks.'),
 });
@@ -130,7 +133,7 @@ const clientCertificates = z.object({
     .enum(['cn', 'dns', 'uri'])
     .default('cn')
     .describe(
-      'Which part of a certificate names the agent: the common name, or the first alternative name of that kind.',
+      'Which part of a certificate names the agent: the common name, or the first subject alternative name of that type.',
     ),
   required: z
     .boolean()
@@ -138,7 +141,7 @@ const clientCertificates = z.object({
     .describe('Whether every agent needs a certificate, or may use a token instead.'),
 });
 
-/** `spec.auth`: who is let in, and under which name. */
+/** `spec.auth`: authentication and authorization. */
 export const auth = ruled(
   section(
     {
@@ -148,43 +151,44 @@ export const auth = ruled(
         .describe('Accepts agents without any credentials. Administration still needs a token.'),
       tokens: secretKey(
         'tokens',
-        'Tokens of agents, one a line. Default: the operator creates one, in the Secret `<cluster>-agent-token`, key token.',
+        'Tokens of agents, one per line. Default: the operator generates one, in the Secret `<cluster>-agent-token`, key token.',
       ).optional(),
       adminTokens: secretKey(
         'tokens',
-        'Tokens of administrators, one a line, besides the one that the operator creates for itself.',
+        'Tokens of administrators, one per line, in addition to the one that the operator generates for itself.',
       ).optional(),
       jwt: ruled(
-        jwt.optional().describe('Accepts agents with a token of an issuer (OIDC, JWT).'),
+        jwt.optional().describe('Accepts agents with a JWT from an issuer (OIDC).'),
         ...(jwt.meta()?.['x-kubernetes-validations'] ?? []),
       ),
       serviceAccounts: serviceAccounts
         .optional()
         .describe(
-          'Accepts pods with the token of their service account. To read the keys of the API server, brokers get a token without any further rights.',
+          "Accepts pods with the token of their service account. To read the API server's signing keys, brokers get a token without any other permissions.",
         ),
       clientCertificates: clientCertificates
         .optional()
         .describe('Accepts agents with a certificate signed by one of `tls.clientCa`.'),
       policy: secretKey(
         'policy.yaml',
-        'Rules for who may do what, as in docs/access.md. Without them agents may do everything except administer. Changes need no restart.',
+        'Authorization policy, as in docs/access.md. Without it, agents may do everything except administration. Changes need no restart.',
       ).optional(),
       namespaces: secretKey(
         'namespaces.yaml',
-        'Namespaces of the hub with their members and limits, as in docs/access.md. Changes need no restart.',
+        'AgentHub namespaces with their members and limits, as in docs/access.md. Changes need no restart.',
       ).optional(),
     },
-    'Who is let in.',
+    'Authentication and authorization.',
   ),
   {
     rule: '!(self.anonymous && has(self.tokens))',
-    message: 'anonymous lets everybody in: remove it, or remove tokens',
+    message: 'anonymous admits every client: remove it, or remove tokens',
     fieldPath: '.anonymous',
   },
   {
     rule: '!(self.anonymous && (has(self.jwt) || has(self.serviceAccounts) || has(self.clientCertificates)))',
-    message: 'anonymous lets everybody in: remove it, or remove jwt, serviceAccounts and clientCertificates',
+    message:
+      'anonymous admits every client: remove it, or remove jwt, serviceAccounts and clientCertificates',
     fieldPath: '.anonymous',
   },
 );

@@ -6,7 +6,7 @@ const policies = (fallback: { type: 'Pods' | 'Percent'; value: number; periodSec
     .array(
       z.object({
         type: z.enum(['Pods', 'Percent']).describe('Whether value is a number of brokers, or a percentage.'),
-        value: z.int().min(1).max(10_000).describe('How many.'),
+        value: z.int().min(1).max(10_000).describe('Maximum change per period.'),
         periodSeconds: z.int().min(1).max(1800).describe('Period in seconds.'),
       }),
     )
@@ -18,7 +18,7 @@ const selectPolicy = z
   .enum(['Max', 'Min', 'Disabled'])
   .default('Max')
   .describe(
-    'Which policy applies: the one that allows the most change, the least, or none in this direction.',
+    'Which policy applies. Max: the one that allows the largest change. Min: the smallest. Disabled: no scaling in this direction.',
   );
 
 /** `spec.autoscaling`. */
@@ -29,7 +29,7 @@ export const autoscaling = ruled(
         .enum(['Auto', 'Recommend', 'Manual'])
         .default('Auto')
         .describe(
-          'Auto: the operator sets the number of brokers. Recommend: it only writes into the status what it would do. Manual: you set replicas, or use `kubectl scale`.',
+          'Auto: the operator sets the number of brokers. Recommend: it only writes its recommendation to the status. Manual: you set replicas, or use `kubectl scale`.',
         ),
       targets: section(
         {
@@ -70,14 +70,14 @@ export const autoscaling = ruled(
         .max(50)
         .default(10)
         .describe('Deviation from a target that is tolerated before scaling.'),
-      intervalSeconds: seconds(5, 300, 15, 'Interval at which brokers are asked for their load.'),
+      intervalSeconds: seconds(5, 300, 15, 'Interval at which the load of the brokers is polled.'),
       scaleUp: section(
         {
           stabilizationWindowSeconds: seconds(
             0,
             3600,
             0,
-            'The smallest number that was needed within this time applies.',
+            'The lowest recommendation within this window applies.',
           ),
           selectPolicy,
           policies: policies([
@@ -93,7 +93,7 @@ export const autoscaling = ruled(
             0,
             3600,
             300,
-            'The largest number that was needed within this time applies.',
+            'The highest recommendation within this window applies.',
           ),
           selectPolicy,
           policies: policies([{ type: 'Pods', value: 1, periodSeconds: 60 }]),
@@ -101,7 +101,7 @@ export const autoscaling = ruled(
         'How fast brokers are removed; each is drained first.',
       ),
     },
-    'How the number of brokers follows the load.',
+    'Scales the number of brokers with the load.',
   ),
   {
     rule: "self.mode == 'Manual' || self.targets.tasksPerSecond + self.targets.agents + self.targets.cpuPercent + self.targets.memoryPercent > 0",

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { names, passedOn, quantity, section } from '../schema.ts';
 
-/** The resources of a broker, unless the spec says otherwise. */
+/** The default resources of a broker. */
 export const BROKER_RESOURCES = { requests: { cpu: '500m', memory: '1Gi' }, limits: { memory: '1Gi' } };
 
 /** The resources of a pod; `fallback` is the default. */
@@ -15,7 +15,7 @@ export function resources(fallback: typeof BROKER_RESOURCES) {
       limits: z
         .record(z.string(), quantity('An amount.'))
         .optional()
-        .describe('Limits. A CPU limit makes latencies worse, and is rarely useful.'),
+        .describe('Resource limits. A CPU limit increases latency, and is rarely useful.'),
     })
     .default(fallback)
     .describe(
@@ -23,15 +23,18 @@ export function resources(fallback: typeof BROKER_RESOURCES) {
     );
 }
 
-/** Which nodes the pods of a kind run on. */
+/** Scheduling constraints of a group of pods. */
 export const topology = section(
   {
     spread: z
       .array(z.string().min(1).max(316))
       .max(8)
       .default(['topology.kubernetes.io/zone', 'kubernetes.io/hostname'])
-      .describe('Node labels over whose values pods are spread evenly.'),
-    strict: z.boolean().default(false).describe('Whether a pod waits if it can only be placed unevenly.'),
+      .describe('Node labels (topology keys) over which pods are spread evenly.'),
+    strict: z
+      .boolean()
+      .default(false)
+      .describe('Whether a pod stays pending if it can only be scheduled unevenly.'),
     nodeSelector: names('Labels that nodes must have.'),
     tolerations: z
       .array(passedOn('A toleration.'))
@@ -41,5 +44,5 @@ export const topology = section(
     affinity: passedOn('Affinity, as in a pod.').optional(),
     priorityClassName: z.string().max(253).optional().describe('Priority class of the pods.'),
   },
-  'Where pods may run.',
+  'Scheduling constraints of the pods.',
 );

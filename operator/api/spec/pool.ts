@@ -2,9 +2,9 @@ import { z } from 'zod';
 import { passedOn, ruled } from '../schema.ts';
 import { BROKER_RESOURCES, resources, topology } from './pods.ts';
 
-/** The most brokers of a cluster, and of a pool. */
+/** Maximum number of brokers in a cluster, and in a pool. */
 export const MAX_REPLICAS = 256;
-/** The most shards of a pool. */
+/** Maximum number of shards in a pool. */
 export const MAX_SHARDS = 1024;
 const MAX_WORKERS = 16;
 
@@ -26,7 +26,7 @@ const rule = ruled(
             prefix: z
               .string()
               .max(256)
-              .describe("Beginning of the ids, such as `agents_`. It can't end with a digit."),
+              .describe("Prefix of the ids, such as `agents_`. It can't end with a digit."),
             first: z.int().min(0).describe('The first number.'),
             last: z.int().min(0).describe('The last number.'),
           })
@@ -52,7 +52,7 @@ const rule = ruled(
         .max(256)
         .optional()
         .describe(
-          'Number of mailboxes that each matching task type is split into, so that a busy one can use several shards. There is no order between them.',
+          'Number of partitions of each matching task type, so that a busy type can use several shards. There is no ordering across partitions.',
         ),
     })
     .describe('A rule for mailboxes: exactly one of agents, range, region and taskTypes.'),
@@ -82,7 +82,7 @@ export const pool = ruled(
         .max(256)
         .default([])
         .describe(
-          'Mailboxes that live in this pool. The first matching rule applies, in the order of pools and rules. The pool without rules takes the rest.',
+          'Placement rules for the mailboxes of this pool. The first matching rule applies, in the order of pools and rules. The pool without rules takes all other mailboxes.',
         ),
       replicas: z
         .int()
@@ -92,8 +92,18 @@ export const pool = ruled(
         .describe(
           'Brokers of this pool, unless autoscaling decides. For the pool without rules, set `spec.replicas` instead. Default: minReplicas.',
         ),
-      minReplicas: z.int().min(1).max(MAX_REPLICAS).default(2).describe('Fewest brokers with autoscaling.'),
-      maxReplicas: z.int().min(1).max(MAX_REPLICAS).default(10).describe('Most brokers with autoscaling.'),
+      minReplicas: z
+        .int()
+        .min(1)
+        .max(MAX_REPLICAS)
+        .default(2)
+        .describe('Minimum number of brokers with autoscaling.'),
+      maxReplicas: z
+        .int()
+        .min(1)
+        .max(MAX_REPLICAS)
+        .default(10)
+        .describe('Maximum number of brokers with autoscaling.'),
       shards: z
         .int()
         .min(1)
@@ -127,18 +137,18 @@ export const pool = ruled(
   },
   {
     rule: "self.name != 'nats'",
-    message: "a pool can't be called nats: the NATS servers of the cluster are; choose another name",
+    message: "a pool can't be called nats: the cluster's NATS servers use that name; choose another name",
     fieldPath: '.name',
   },
   {
     rule: "self.name != 'default' || self.rules.size() == 0",
-    message: "a pool with rules can't be called default: so brokers call the pool without rules",
+    message: "a pool with rules can't be called default: brokers use that name for the pool without rules",
     fieldPath: '.name',
   },
   {
     rule: 'has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)',
     message:
-      "shards of a pool can't be changed: its log is laid out by them; make another pool and move the rules there",
+      "shards of a pool can't be changed: the layout of its log depends on them; create another pool and move the rules there",
     fieldPath: '.shards',
   },
 );

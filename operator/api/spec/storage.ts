@@ -17,7 +17,7 @@ export const durability = section(
       { rule: 'self in [1, 3, 5]', message: 'must be 1, 3 or 5: an even number survives no more failures' },
       {
         rule: 'self >= oldSelf',
-        message: "can't be lowered: acknowledged tasks were promised more; make a new BrokerCluster",
+        message: "can't be lowered: acknowledged tasks would lose durability; create a new BrokerCluster",
       },
     ),
     storage: fixed(
@@ -27,19 +27,19 @@ export const durability = section(
         .describe(
           'Where NATS stores the records. Managed servers use up to 85 % of their volume, or 40 % of their memory limit.',
         ),
-      'the streams exist; make a new cluster',
+      'the streams already exist; create a new cluster',
     ),
     sync: z
       .enum(['interval', 'always'])
       .default('interval')
       .describe(
-        'When NATS flushes to the device: every second, or before each acknowledgement, which costs throughput. Only `always` survives a power failure; see `status.survives`. With `nats.external`, set it to what those servers do.',
+        'When NATS calls fsync: every second, or before each acknowledgement, which reduces throughput. Only `always` survives a power failure; see `status.survives`. With `nats.external`, set it to match those servers.',
       ),
     maxBytesPerShard: quantity(
-      'Largest size of the log of a shard. 0: no limit but that of NATS. Can be changed later.',
+      'Maximum size of the log of a shard. 0: only the limits of NATS apply. Can be changed later.',
     ).default(0),
   },
-  'How safe an acknowledged task is.',
+  'Durability of acknowledged tasks.',
 );
 
 const managedTls = z.object({
@@ -54,14 +54,16 @@ const managed = z.object({
     .min(1)
     .max(512)
     .optional()
-    .describe('Image of NATS 2.12 or later. Default: that of the operator when the cluster was created.'),
+    .describe(
+      "Image of NATS 2.12 or later. Default: the operator's default NATS image when the cluster was created.",
+    ),
   servers: ruled(
     z.int().min(1).max(5).default(3).describe("NATS servers: 1, 3 or 5. Can't be changed."),
     { rule: 'self in [1, 3, 5]', message: 'must be 1, 3 or 5: an even number survives no more failures' },
     {
       rule: 'self == oldSelf',
       message:
-        "can't be changed: a NATS cluster does not change its size in place; make a new BrokerCluster, and move the tasks there as docs/kubernetes.md says",
+        "can't be changed: a NATS cluster can't be resized in place; create a new BrokerCluster, and move the tasks there as described in docs/kubernetes.md",
     },
   ),
   volume: section(
@@ -76,7 +78,11 @@ const managed = z.object({
         },
       ),
       storageClassName: fixed(
-        z.string().max(253).default('').describe('Storage class. Default: that of Kubernetes.'),
+        z
+          .string()
+          .max(253)
+          .default('')
+          .describe('Storage class. Default: the default storage class of Kubernetes.'),
         'the volumes exist',
       ),
       onDelete: z
@@ -113,7 +119,7 @@ const external = z.object({
       .describe(
         'Prefix of all streams. Default: `<namespace>_<name>` of the cluster, shortened if necessary.',
       ),
-    'another prefix is another, empty log',
+    'another prefix would select another, empty log',
   ),
   credentials: secretKey('user.creds', 'User credentials, as `nsc` writes them.').optional(),
   nkey: secretKey('seed', 'Seed of an nkey.').optional(),
@@ -123,7 +129,7 @@ const external = z.object({
   ).optional(),
   tls: z
     .object({
-      ca: secretKey('ca.crt', 'Authorities that sign the certificates of the servers.').optional(),
+      ca: secretKey('ca.crt', 'CAs that sign the certificates of the servers.').optional(),
       certificate: objectName(
         'Secret with the keys tls.crt and tls.key: the certificate of the brokers.',
       ).optional(),
@@ -131,13 +137,11 @@ const external = z.object({
         .boolean()
         .optional()
         .describe(
-          'Whether the servers expect TLS before they say anything (`handshake_first` in their configuration).',
+          'Whether the servers expect the TLS handshake before they send INFO (`handshake_first` in their configuration).',
         ),
     })
     .optional()
-    .describe(
-      'Encrypts the connection to NATS. Can be empty if the certificates are from a public authority.',
-    ),
+    .describe('Encrypts the connection to NATS. Can be empty if the certificates are signed by a public CA.'),
 });
 
 const ONE_CREDENTIAL =
@@ -152,7 +156,7 @@ export const nats = ruled(
         {
           rule: 'has(self.tls) == has(oldSelf.tls)',
           message:
-            "can't be changed: servers that encrypt and servers that don't are no cluster; make a new BrokerCluster",
+            "can't be changed: servers with and without TLS can't form one cluster; create a new BrokerCluster",
           fieldPath: '.tls',
         },
       ),
@@ -160,7 +164,7 @@ export const nats = ruled(
         z
           .object(external.shape)
           .optional()
-          .describe('Existing NATS servers. Nobody else may touch the streams of this cluster.'),
+          .describe('Existing NATS servers. No other client may modify the streams of this cluster.'),
         {
           rule: ONE_CREDENTIAL,
           message: 'give at most one of credentials, nkey, token and userPassword',
@@ -176,6 +180,6 @@ export const nats = ruled(
   {
     rule: 'has(self.managed) == has(oldSelf.managed)',
     message:
-      "the log can't be moved to other servers by changing this; make a new BrokerCluster and move agents there",
+      "the log can't be moved to other servers by changing this; create a new BrokerCluster and move agents there",
   },
 );

@@ -14,7 +14,7 @@ function* walk(path: string, schema: StructuralSchema): Generator<[string, Struc
 
 const all = [...walk('', objectSchema())];
 
-describe('the definition of BrokerCluster', () => {
+describe('the BrokerCluster CRD', () => {
   test('describes every field', () => {
     const silent = all.filter(
       ([path, { description }]) => description === undefined && !path.endsWith('.*') && path !== '.metadata',
@@ -22,7 +22,7 @@ describe('the definition of BrokerCluster', () => {
     expect(silent.filter(([path]) => !path.endsWith('[]')).map(([path]) => path)).toEqual([]);
   });
 
-  test('uses no word of JSON Schema that Kubernetes refuses', () => {
+  test('uses no JSON Schema keyword that Kubernetes rejects', () => {
     const refused = [
       '$ref',
       '$defs',
@@ -43,14 +43,14 @@ describe('the definition of BrokerCluster', () => {
     expect(all.filter(([, schema]) => schema.additionalProperties === false)).toEqual([]);
   });
 
-  test('says of everything what it is', () => {
+  test('gives every field a type', () => {
     const vague = all.filter(
       ([, schema]) => schema.type === undefined && schema['x-kubernetes-int-or-string'] !== true,
     );
     expect(vague).toEqual([]);
   });
 
-  test('gives every list of the spec an end, so that rules over it have a price', () => {
+  test('bounds every list of the spec, so that the cost of CEL rules is bounded', () => {
     const endless = all.filter(
       ([path, schema]) =>
         path.startsWith('.spec') && schema.type === 'array' && schema['maxItems'] === undefined,
@@ -58,12 +58,12 @@ describe('the definition of BrokerCluster', () => {
     expect(endless.map(([path]) => path)).toEqual([]);
   });
 
-  test('has patterns that RE2 can read', () => {
+  test('has only patterns that RE2 accepts', () => {
     const looking = all.filter(([, { pattern }]) => typeof pattern === 'string' && /\(\?[=!<]/.test(pattern));
     expect(looking).toEqual([]);
   });
 
-  test('tells of every rule what to do', () => {
+  test('gives every validation rule a helpful message', () => {
     const rules = all.flatMap(
       ([, schema]) => (schema['x-kubernetes-validations'] ?? []) as { message?: string }[],
     );
@@ -71,7 +71,7 @@ describe('the definition of BrokerCluster', () => {
     expect(rules.filter(({ message }) => message === undefined || message.length < 15)).toEqual([]);
   });
 
-  test('is served with status and scale', () => {
+  test('has the status and scale subresources', () => {
     expect(brokerClusterCrd()).toMatchObject({
       spec: { versions: [{ subresources: { status: {}, scale: { specReplicasPath: '.spec.replicas' } } }] },
     });
@@ -79,7 +79,7 @@ describe('the definition of BrokerCluster', () => {
 });
 
 describe('a BrokerCluster', () => {
-  test('needs no spec: three brokers, three NATS servers, each record on all three', () => {
+  test('defaults to three brokers, three NATS servers and three copies of each record', () => {
     const { spec, status } = readBrokerCluster({ metadata: METADATA });
     expect(spec).toMatchObject({
       replicas: 3,
@@ -93,7 +93,7 @@ describe('a BrokerCluster', () => {
     expect(status).toEqual({});
   });
 
-  test('of a newer operator is read as far as it is known', () => {
+  test('from a newer operator is read without its unknown fields', () => {
     const { spec, status } = readBrokerCluster({
       metadata: METADATA,
       spec: { tomorrow: true, drain: { kindly: true } },
@@ -108,13 +108,13 @@ describe('a BrokerCluster', () => {
     expect(status).toEqual({});
   });
 
-  test('that makes no sense is refused by the name of its field', () => {
+  test('with an invalid value is rejected with the name of the field', () => {
     expect(() => readBrokerCluster({ metadata: METADATA, spec: { drain: { deadlineSeconds: -1 } } })).toThrow(
       /spec\.drain\.deadlineSeconds|drain\.deadlineSeconds/,
     );
   });
 
-  test('keeps what it passes on', () => {
+  test('keeps pass-through fields unchanged', () => {
     const podTemplate = { metadata: { labels: { team: 'a' } }, spec: { hostNetwork: false } };
     const { spec } = readBrokerCluster({ metadata: METADATA, spec: { podTemplate } });
     expect(spec.podTemplate).toEqual(podTemplate);

@@ -29,18 +29,18 @@ function ask(ca: string): Promise<unknown> {
   return new HttpBrokerClient().drainStatus(address, new AbortController().signal);
 }
 
-test('a broker is known by the authority of its certificate, or by the certificate if that is all there is', async () => {
+test("a broker's certificate is verified against its CA, or against itself if the Secret has no CA", async () => {
   await expect(ask(authority.cert)).resolves.toEqual(DRAINED);
   await expect(ask(shown.cert)).resolves.toEqual(DRAINED);
   await expect(ask(other.cert)).rejects.toMatchObject({ code: 'unavailable' });
 });
 
-test('a broker that does not answer is said to be late', async () => {
+test('a call to an unresponsive broker fails with a timeout message', async () => {
   const silent = http.createServer();
   await once(silent.listen(0, '127.0.0.1'), 'listening');
   const { port } = silent.address() as AddressInfo;
   const pods = new HttpBrokerClient({ timeoutMs: 100 });
   const call = pods.drainStatus({ ip: '127.0.0.1', port, token: undefined }, new AbortController().signal);
-  await expect(call).rejects.toThrow('GET /drain: no answer within 0.1 s');
+  await expect(call).rejects.toThrow('GET /drain: no response within 0.1 s');
   silent.close();
 });

@@ -5,7 +5,7 @@ import { HubError } from '../../../src/std/errors.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { capacity } from '../plan/support.ts';
 
-test('a broker that tells everybody its load, but takes no orders from us, is known as such', async () => {
+test("a broker that serves its load but rejects the operator's token is marked as such", async () => {
   const refused = new HubError('unauthenticated', 'GET /drain: HTTP 401: a token is needed');
   const pods = {
     capacity: () => Promise.resolve(capacity('hub-default-0')),
@@ -20,7 +20,7 @@ test('a broker that tells everybody its load, but takes no orders from us, is kn
   expect(told.get('uid-0')).toMatchObject({ deaf: true, failure: refused.message });
 });
 
-test('a broker is asked again after a while, also if the clock was set back, and forgotten when it is gone', async () => {
+test('a broker is polled again after the interval, even if the clock was set back, and evicted when it is deleted', async () => {
   const clock = new VirtualClock();
   let asked = 0;
   const pods = {
@@ -49,7 +49,7 @@ test('a broker is asked again after a while, also if the clock was set back, and
   await ask('uid-0');
   expect(asked).toBe(2);
   clock.set(10_000);
-  // Who does not answer keeps what it has said.
+  // An unresponsive broker keeps its last report.
   expect((await ask('uid-0')).get('uid-0')).toMatchObject({
     failure: 'no answer',
     capacity: { broker: 'a' },

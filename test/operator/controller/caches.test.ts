@@ -27,7 +27,7 @@ beforeEach(async () => {
 
 afterEach(() => caches.stop());
 
-test('a kind that is uninstalled keeps nothing from going on, and is found when it comes back', async () => {
+test('an uninstalled optional kind does not block the caches, and is rediscovered when it returns', async () => {
   kube.uninstall('ServiceMonitor');
   expect(caches.childrenOf('ServiceMonitor')).toBeUndefined();
   expect(caches.failure).toBeUndefined();
@@ -40,7 +40,7 @@ test('a kind that is uninstalled keeps nothing from going on, and is found when 
   expect(caches.childrenOf('ServiceMonitor')).toBeDefined();
 });
 
-test('a kind that is uninstalled before it was listed does not keep the caches from being complete', async () => {
+test('an optional kind that is uninstalled before its first list does not block the sync', async () => {
   kube.uninstall('ServiceMonitor');
   kube.serves = () => Promise.resolve(true);
   const { list } = kube;
@@ -60,7 +60,7 @@ test('a kind that is uninstalled before it was listed does not keep the caches f
   late.stop();
 });
 
-test('a kind that has to be there is missed, and until it is back each look at a cluster has failed', async () => {
+test('every reconciliation fails while a required kind is missing', async () => {
   kube.uninstall('StatefulSet');
   expect(caches.failure).toMatchObject({ code: 'not_found' });
   const reconciler = new Reconciler({ caches } as ReconcilerOptions);
@@ -79,7 +79,7 @@ test('a kind that has to be there is missed, and until it is back each look at a
   expect(outcomes).toEqual(['not_found']);
 });
 
-test('a spec that can not be read counts as seen, so that whoever waits for the cluster is told why', async () => {
+test('an invalid spec updates observedGeneration, so that waiting clients see the reason', async () => {
   const spec = { shards: 'many' };
   const metadata = { name: 'hub', namespace: 'agents', uid: 'u', generation: 2 };
   const hub = { apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata, spec };

@@ -26,7 +26,7 @@ afterAll(async () => {
   await server?.remove();
 });
 
-/** The definition of a chart that knows a field less, or more. */
+/** The CRD of another chart version. */
 function otherVersion(words: string): KubeObject {
   const { spec, ...rest } = structuredClone(brokerClusterCrd()) as KubeObject & {
     spec: { versions: { schema: { openAPIV3Schema: { description: string } } }[] };
@@ -35,11 +35,11 @@ function otherVersion(words: string): KubeObject {
   return { ...rest, spec };
 }
 
-/** Makes definitions as Helm does when it installs a chart. */
+/** Creates the CRD as `helm install` does. */
 const install = (definition: KubeObject): Promise<KubeObject> =>
   kube.apply(CUSTOM_RESOURCE_DEFINITION, definition, { manager: 'helm', force: false });
 
-test('a chart is installed again, or beside another one, though an operator has changed the definition', async () => {
+test('Helm can install the chart again after the operator has updated the CRD', async () => {
   await install(otherVersion('of a chart before'));
   await keepDefinition(kube, silent);
   await expect(install(otherVersion('of a chart to come'))).resolves.toMatchObject({
@@ -47,7 +47,7 @@ test('a chart is installed again, or beside another one, though an operator has 
   });
 });
 
-test('a definition that somebody has replaced by an older one is put right', async () => {
+test('a CRD that was replaced by an older one is upgraded', async () => {
   await keepDefinition(kube, silent);
   const type = CUSTOM_RESOURCE_DEFINITION;
   const { metadata, spec } = otherVersion('of a chart before');
@@ -56,7 +56,7 @@ test('a definition that somebody has replaced by an older one is put right', asy
   expect(JSON.stringify((await kube.get(type, metadata)).spec)).not.toContain('of a chart before');
 });
 
-test('a definition that could not be updated is tried again until it can, or another operator leads', async () => {
+test('a failed CRD update is retried until it succeeds or leadership ends', async () => {
   const [clock, scripted] = [new VirtualClock(), new ScriptedKube()];
   const keeper = new CrdInstaller(scripted, clock, silent);
   const first = keeper.start();
@@ -69,7 +69,7 @@ test('a definition that could not be updated is tried again until it can, or ano
   expect(scripted.calls).toEqual([]);
 });
 
-test('an operator that was rolled back leaves the definition of the later one: its fields may be in use', async () => {
+test('a rolled-back operator keeps the later CRD, whose fields may be in use', async () => {
   const name = { name: otherVersion('').metadata.name };
   const later = otherVersion('of a later version');
   const annotations = { 'agenthub.io/version': '0.10.0' };
@@ -82,7 +82,7 @@ test('an operator that was rolled back leaves the definition of the later one: i
   expect(await words()).not.toContain('of a later version');
 });
 
-test('the definition in the chart is the same for readers of YAML 1.1, as kubectl and Helm are', () => {
+test("the chart's CRD parses identically as YAML 1.1, which kubectl and Helm use", () => {
   const file = join(import.meta.dirname, '../../../charts/agenthub/crds/brokerclusters.agenthub.io.yaml');
   expect(parse(readFileSync(file, 'utf8'), { version: '1.1' })).toEqual(brokerClusterCrd());
 });

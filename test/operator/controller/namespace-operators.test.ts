@@ -9,7 +9,7 @@ import { StillKube } from '../../support/still-kube.ts';
 const metadata = { name: 'hub', namespace: 'agents', uid: 'u' };
 const HUB = { apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata, spec: {} };
 
-/** Whether an operator for all namespaces does something about a cluster in one that has this Lease. */
+/** Whether a cluster-wide operator reconciles a cluster in a namespace with this Lease. */
 async function acts(clock: VirtualClock, lease?: object): Promise<boolean> {
   const metadata = { name: NAMESPACE_LEASE, namespace: 'agents' };
   const object = { apiVersion: 'coordination.k8s.io/v1', kind: 'Lease', metadata, spec: lease };
@@ -27,12 +27,12 @@ async function acts(clock: VirtualClock, lease?: object): Promise<boolean> {
   );
 }
 
-test('a namespace with an operator of its own is left to that while it is active', async () => {
+test("a cluster-wide operator skips a namespace while that namespace's own operator is active", async () => {
   const clock = new VirtualClock();
   const renewed = (secondsAgo: number) => microTime(clock.now() - secondsAgo * 1000);
   expect(await acts(clock)).toBe(true);
   expect(await acts(clock, { holderIdentity: 'own', renewTime: renewed(2) })).toBe(false);
-  // It has stopped, or died.
+  // The namespace's operator has stopped or crashed.
   expect(await acts(clock, { holderIdentity: '', renewTime: renewed(2) })).toBe(true);
   expect(await acts(clock, { holderIdentity: 'own', renewTime: renewed(600) })).toBe(true);
 });

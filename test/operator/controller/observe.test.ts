@@ -22,7 +22,7 @@ const secret = (name: string, texts: Readonly<Record<string, string>>): KubeObje
     data: Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, btoa(text)])),
   }) as KubeObject;
 
-/** A pod as the operator makes it; with a Secret, one that encrypts. */
+/** A broker pod as the operator creates it; with TLS if a Secret is named. */
 const broker = (ordinal: number, secretName?: string): KubeObject => ({
   apiVersion: 'v1',
   kind: 'Pod',
@@ -39,13 +39,13 @@ const broker = (ordinal: number, secretName?: string): KubeObject => ({
         volumeMounts: secretName === undefined ? [] : [{ name: 'tls', mountPath: '/etc/agenthub/tls' }],
       },
     ],
-    // One without a certificate may have a sidecar that has one.
+    // A pod without a certificate may have a sidecar with one.
     volumes: [{ name: 'tls', secret: { secretName: secretName ?? 'of-a-sidecar' } }],
   },
   status: { podIP: `10.0.0.${ordinal}` },
 });
 
-/** What the operator finds where these objects are. */
+/** Observes a cluster on an API server that has these objects. */
 async function observe(objects: readonly KubeObject[], spec: object = {}): Promise<Observation> {
   const [clock, random] = [new VirtualClock(), new SeededRandom(1)];
   const kube = new StillKube(objects);
@@ -63,7 +63,7 @@ async function observe(objects: readonly KubeObject[], spec: object = {}): Promi
   return observed;
 }
 
-/** How the operator asks a broker when the spec says so. */
+/** The address at which the operator calls this pod under this spec. */
 async function addressOf(made: KubeObject, spec: object): Promise<PodAddress | undefined> {
   const { addressOf } = await observe(
     [
@@ -76,7 +76,7 @@ async function addressOf(made: KubeObject, spec: object): Promise<PodAddress | u
   return addressOf(pod(0));
 }
 
-test('a broker is asked as it was made, whatever the spec says of encryption by now', async () => {
+test('a broker is called with the TLS settings of its pod, even after the spec has changed', async () => {
   const plain = { ip: '10.0.0.0', port: 8080, token: 'token' };
   expect(await addressOf(broker(0), { tls: { secretName: 'new' } })).toEqual(plain);
   expect(await addressOf(broker(0, 'former'), {})).toEqual({
@@ -85,7 +85,7 @@ test('a broker is asked as it was made, whatever the spec says of encryption by 
   });
 });
 
-test('pods that Kubernetes refuses to make are told of with the reason, as long as that is its last word', async () => {
+test('a rejected pod creation is reported with its reason while it is the latest Event', async () => {
   const set = {
     apiVersion: 'apps/v1',
     kind: 'StatefulSet',
@@ -119,15 +119,15 @@ test('pods that Kubernetes refuses to make are told of with the reason, as long 
     {
       reason: 'PodsRefused',
       message:
-        'Kubernetes makes no more pods of hub-default: pods "hub-default-1" is forbidden: exceeded quota: tight; ' +
-        'change that, or what the spec asks for',
+        `Kubernetes can't create pods of hub-default: pods "hub-default-1" is forbidden: exceeded quota: tight; ` +
+        'fix that, or change the spec',
     },
   ]);
   expect(await seen(refused, event(3, 'SuccessfulCreate', 'successful'))).toEqual([]);
   expect(await seen(refused, broker(1))).toEqual([]);
 });
 
-test('nothing is made while there are objects of a deleted cluster of the same name, nor are its tokens taken for good', async () => {
+test('nothing is created while a deleted cluster of the same name has objects, and its tokens are not reused', async () => {
   const of = (uid: string, object: KubeObject): KubeObject => {
     const ownerReferences = [{ apiVersion: 'v1', kind: 'BrokerCluster', name: 'hub', uid, controller: true }];
     const labels = { 'agenthub.io/cluster': 'hub' };
@@ -189,7 +189,7 @@ test.each([
   },
 );
 
-test('a key of a Secret that has become empty is missing, so no broker starts with it', async () => {
+test('an empty key of a Secret counts as missing, so no broker starts with it', async () => {
   const tokens = secret('ours', { tokens: '\n', other: 'x' });
   const spec = { auth: { tokens: { secretName: 'ours' } } };
   const { snapshot } = await observe([tokens], spec);

@@ -3,7 +3,7 @@ import { RecentObjects } from '../../../operator/controller/recent-objects.ts';
 import { KubeError } from '../../../operator/kube/errors.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
-test('an object is read again after a while, also if the clock was set back; one that is not there every time', async () => {
+test('a cached object expires even if the clock was set back, and a missing object is never cached', async () => {
   const clock = new VirtualClock();
   const recent = new RecentObjects<number>(clock, 20_000);
   let reads = 0;

@@ -72,7 +72,7 @@ const pool = (differs: object) => ({ pools: [{ name: 'default', ...differs }] })
 const second = (...rules: object[]) => ({ pools: [{ name: 'default' }, { name: 'second', rules }] });
 
 describe('the API server', () => {
-  test('finds nothing wrong with the definition', async () => {
+  test('accepts the CRD', async () => {
     const name = { name: 'brokerclusters.agenthub.io' };
     const crd = await kube.get<KubeObject<unknown, { conditions: { type: string; status: string }[] }>>(
       CUSTOM_RESOURCE_DEFINITION as KubeType<
@@ -89,7 +89,7 @@ describe('the API server', () => {
     expect(made.spec).toEqual(JSON.parse(JSON.stringify(readBrokerCluster({ ...made, spec: {} }).spec)));
   });
 
-  test('keeps what is only passed on', async () => {
+  test('preserves pass-through fields', async () => {
     const podTemplate = { spec: { containers: [{ name: 'broker', env: [{ name: 'A', value: '1' }] }] } };
     const made = await make({ podTemplate, config: { limits: { taskBytes: '1MiB' } } });
     expect(made.spec).toMatchObject({ podTemplate, config: { limits: { taskBytes: '1MiB' } } });
@@ -118,9 +118,9 @@ describe('the API server', () => {
         ...pool({ minReplicas: 1 }),
       },
     ],
-    ['amounts as numbers and as texts', pool({ resources: { requests: { cpu: 2, memory: '1.5Gi' } } })],
+    ['quantities as numbers and as strings', pool({ resources: { requests: { cpu: 2, memory: '1.5Gi' } } })],
     [
-      'agents that others vouch for',
+      'JWT and other external authentication',
       {
         auth: {
           jwt: { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys' },
@@ -132,7 +132,7 @@ describe('the API server', () => {
     ],
     ['a certificate of cert-manager', { tls: { issuerRef: { name: 'a' }, dnsNames: ['hub.example.org'] } }],
     ['no brokers at all', { replicas: 0, autoscaling: { mode: 'Manual' } }],
-  ])('takes %s', async (_, spec) => {
+  ])('accepts %s', async (_, spec) => {
     await make(spec);
   });
 
@@ -153,13 +153,13 @@ describe('the API server', () => {
       /replicas, times the workers of the pool, must not be greater than the number of shards/,
     ],
     [
-      'two modes of NATS',
+      'both managed and external NATS',
       { nats: { managed: {}, external: { servers: ['a:1'] } } },
       /choose one of nats\.managed and nats\.external/,
     ],
-    ['no mode of NATS', { nats: {} }, /choose one of nats\.managed and nats\.external/],
+    ['neither managed nor external NATS', { nats: {} }, /choose one of nats\.managed and nats\.external/],
     [
-      'two ways to log in',
+      'two kinds of NATS credentials',
       { nats: { external: { servers: ['a:1'], token: { secretName: 'a' }, userPassword: 'b' } } },
       /at most one of credentials, nkey, token and userPassword/,
     ],
@@ -184,9 +184,9 @@ describe('the API server', () => {
       second({ agents: 'a', region: 'b' }),
       /exactly one of agents, range, region and taskTypes/,
     ],
-    ['a rule without any', second({}), /exactly one of agents, range, region and taskTypes/],
+    ['a rule without a matcher', second({}), /exactly one of agents, range, region and taskTypes/],
     [
-      'a range backwards',
+      'a descending range',
       second({ range: { prefix: 'a_', first: 2, last: 1 } }),
       /first must not be greater than last/,
     ],
@@ -208,19 +208,19 @@ describe('the API server', () => {
       /can't be called nats/,
     ],
     [
-      'autoscaling towards nothing',
+      'autoscaling without a target',
       { autoscaling: { targets: { tasksPerSecond: 0, agents: 0, cpuPercent: 0, memoryPercent: 0 } } },
       /at least one target that is not 0/,
     ],
     [
-      'tokens that nobody needs',
+      'tokens together with anonymous access',
       { auth: { anonymous: true, tokens: { secretName: 'a' } } },
-      /anonymous lets everybody in/,
+      /anonymous admits every client/,
     ],
     [
-      'an issuer that nobody needs',
+      'an issuer together with anonymous access',
       { auth: { anonymous: true, serviceAccounts: {} } },
-      /anonymous lets everybody in: remove it, or remove jwt/,
+      /anonymous admits every client: remove it, or remove jwt/,
     ],
     ['an issuer without keys', { auth: { jwt: { issuer: 'a' } } }, /give one of jwksUrl and jwks/],
     [
@@ -229,52 +229,52 @@ describe('the API server', () => {
       /give one of jwksUrl and jwks/,
     ],
     [
-      'keys of an issuer at no address',
+      'a jwksUrl that is not a URL',
       { auth: { jwt: { issuer: 'a', jwksUrl: 'ftp://a' } } },
       /auth\.jwt\.jwksUrl/,
     ],
     [
-      'authorities for a file',
+      'a CA without jwksUrl',
       { auth: { jwt: { issuer: 'a', jwks: { secretName: 'a' }, ca: { secretName: 'a' } } } },
       /ca is for the certificate of jwksUrl/,
     ],
     [
-      'certificates of agents without an authority',
+      'client certificates without a CA',
       { auth: { clientCertificates: {} }, tls: { secretName: 'a' } },
       /auth\.clientCertificates needs tls\.clientCa/,
     ],
     [
       'two certificates',
       { tls: { secretName: 'a', issuerRef: { name: 'b' } } },
-      /one of secretName, a certificate that you have, and issuerRef/,
+      /one of secretName .* and issuerRef/,
     ],
-    ['encryption without a certificate', { tls: {} }, /one of secretName, a certificate that you have/],
+    ['encryption without a certificate', { tls: {} }, /one of secretName .* and issuerRef/],
     [
-      'names for a certificate that has them',
+      'dnsNames with an existing certificate',
       { tls: { secretName: 'a', dnsNames: ['b'] } },
-      /dnsNames are for the certificate of issuerRef/,
+      /dnsNames apply only to issuerRef/,
     ],
-    ['what is no amount', pool({ resources: { requests: { cpu: 'much' } } }), /cpu/],
+    ['an invalid quantity', pool({ resources: { requests: { cpu: 'much' } } }), /cpu/],
     ['an unknown mode', { autoscaling: { mode: 'auto' } }, /supported values: "Auto", "Recommend", "Manual"/],
-  ])('refuses %s', async (_, spec, message) => {
+  ])('rejects %s', async (_, spec, message) => {
     expect(await refusal(make(spec))).toMatch(message);
   });
 
   test('refuses a name that would be too long for pods', async () => {
-    expect(await refusal(make({}, 'a'.repeat(31)))).toMatch(/the name must be of at most 30/);
+    expect(await refusal(make({}, 'a'.repeat(31)))).toMatch(/the name must have at most 30/);
   });
 
   test.each<[string, object, object, RegExp]>([
-    ['shards', {}, { shards: 32 }, /can't be changed: the log is laid out by them/],
+    ['shards', {}, { shards: 32 }, /can't be changed: the layout of the log depends on the shards/],
     ['shards of a pool', pool({ shards: 12 }), pool({ shards: 13 }), /shards of a pool can't be changed/],
     [
-      'who runs NATS',
+      'managed to external NATS',
       {},
       { nats: { managed: null, external: { servers: ['a:1'] } } },
       /can't be moved to other servers/,
     ],
     [
-      'the size of volumes, to less',
+      'the volume size to a lower value',
       {},
       { nats: { managed: { volume: { size: 9 * 2 ** 30 } } } },
       /can't be lowered: volumes only grow/,
@@ -286,8 +286,13 @@ describe('the API server', () => {
       /can't be changed: a NATS cluster/,
     ],
     ['the default pool', {}, { pools: [{ name: 'other' }] }, /the pool without rules must stay/],
-    ['copies, to fewer', {}, { durability: { replicas: 1 } }, /can't be lowered: .*make a new BrokerCluster/],
-  ])('does not let %s be changed', async (_, before, after, message) => {
+    [
+      'durability.replicas to a lower value',
+      {},
+      { durability: { replicas: 1 } },
+      /can't be lowered: .*create a new BrokerCluster/,
+    ],
+  ])('rejects a change of %s', async (_, before, after, message) => {
     const made = await make(before);
     expect(await refusal(change(made, after))).toMatch(message);
   });
@@ -307,9 +312,9 @@ describe('the API server', () => {
   });
 
   test.each<[string, object]>([
-    ['by itself', {}],
+    ['with the defaults', {}],
     [
-      'with agents that others vouch for',
+      'with JWT and other external authentication',
       {
         auth: {
           jwt: { issuer: 'a', jwks: { secretName: 's', key: 'tokens' } },
@@ -320,7 +325,7 @@ describe('the API server', () => {
       },
     ],
     [
-      'without autoscaling, encrypted, with all that can be had',
+      'without autoscaling, encrypted, with every option',
       {
         autoscaling: { mode: 'Manual' },
         tls: { secretName: 's', clientCa: { secretName: 's' } },
@@ -352,7 +357,7 @@ describe('the API server', () => {
       },
     ],
     [
-      'with other NATS servers',
+      'with external NATS',
       {
         nats: {
           external: {
@@ -371,7 +376,7 @@ describe('the API server', () => {
         podTemplate: { spec: { containers: [{ name: 'broker', env: [{ name: 'A', value: 'b' }] }] } },
       },
     ],
-  ])('takes every object of a cluster %s, to the letter', async (_, spec) => {
+  ])('accepts every object of a cluster %s, with strict validation', async (_, spec) => {
     const cluster = readBrokerCluster(await make(spec));
     const key = { keys: ['tokens', 'tls.crt', 'tls.key', 'ca.crt', 'user.creds'], fingerprint: 'f' };
     const snapshot = {
@@ -400,7 +405,7 @@ describe('the API server', () => {
         plural: PLURALS[object.kind]!,
         namespaced: true,
       };
-      // What the API server would warn of or drop, it refuses then.
+      // Strict validation rejects what the API server would otherwise warn about or drop.
       await kube.raw({
         method: 'PATCH',
         path: pathOf(type, object.metadata),

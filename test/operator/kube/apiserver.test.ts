@@ -57,7 +57,7 @@ async function failure(call: Promise<unknown>): Promise<KubeError> {
   throw error;
 }
 
-/** What somebody else with kubectl does. */
+/** Patches an object like a user with kubectl. */
 async function edit<T extends KubeObject>(type: KubeType<T>, name: string, patch: object): Promise<void> {
   await kube.raw({
     method: 'PATCH',
@@ -69,7 +69,7 @@ async function edit<T extends KubeObject>(type: KubeType<T>, name: string, patch
 }
 
 describe('the client', () => {
-  test('gives what was applied, also by pages that show one state', async () => {
+  test('returns applied objects, in pages of one consistent snapshot', async () => {
     for (const name of ['p1', 'p2', 'p3']) await kube.apply(CONFIG_MAP, configMap(name, 'x'));
     const first = await kube.list(CONFIG_MAP, { namespace: 'default', labelSelector: 'test=yes', limit: 2 });
     await kube.apply(CONFIG_MAP, configMap('p4', 'x'));
@@ -87,7 +87,7 @@ describe('the client', () => {
     expect((await kube.get(CONFIG_MAP, at('p1'))).data).toEqual({ value: 'x' });
   });
 
-  test('says what is wrong and what to do about it', async () => {
+  test('classifies errors, and names the object or field', async () => {
     const missing = await failure(kube.get(STATEFUL_SET, at('nothing')));
     expect([missing.code, missing.message]).toEqual([
       'not_found',
@@ -109,19 +109,19 @@ describe('the client', () => {
   });
 
   test.each<[string, object, string]>([
-    ['a field that there is not', { tolerationz: [] }, '.spec.template.spec.tolerationz: field not declared'],
-    ['a text in place of a list', { tolerations: 'all' }, '.spec.template.spec.tolerations: expected list'],
+    ['an unknown field', { tolerationz: [] }, '.spec.template.spec.tolerationz: field not declared'],
+    ['a string in place of a list', { tolerations: 'all' }, '.spec.template.spec.tolerations: expected list'],
     [
       'two containers of one name',
       { containers: [{ name: 'a' }, { name: 'a' }] },
       'duplicate entries for key',
     ],
     [
-      'a text in place of a number',
+      'a string in place of a number',
       { terminationGracePeriodSeconds: 'soon' },
       'terminationGracePeriodSeconds',
     ],
-  ])('takes %s for a mistake of who wrote it, not of its own', async (_, wrong, said) => {
+  ])('classifies %s as invalid input, not as a server error', async (_, wrong, said) => {
     const [, , , , statefulSet] = samples('wrong', { apiVersion: 'v1', kind: 'X', name: 'x', uid: 'x' });
     const { object } = statefulSet!;
     const spec = { ...(object.spec as object), template: { spec: wrong } };
@@ -129,7 +129,7 @@ describe('the client', () => {
     expect([refused.code, refused.message]).toEqual(['invalid', expect.stringContaining(said)]);
   });
 
-  test('names the permission that is missing, and who is unknown', async () => {
+  test('names the missing permission, and reports an unknown token as unauthenticated', async () => {
     const nobody = kubeClient(server.kubeconfig(TOKENS.nobody));
     const refused = await failure(
       nobody.raw({ method: 'POST', path: pathOf(POD, at('p'), 'eviction'), body: {} }),
@@ -195,7 +195,7 @@ describe('the client', () => {
     expect((await kube.apply(type, policy)).spec).toMatchObject({ ingress });
   });
 
-  test('deletes only the object that is meant', async () => {
+  test('deletes an object only if the preconditions match', async () => {
     const { metadata } = await kube.apply(CONFIG_MAP, configMap('doomed', 'x'));
     const changed = await kube.apply(CONFIG_MAP, configMap('doomed', 'y'));
     expect((await failure(kube.delete(CONFIG_MAP, at('doomed'), { uid: 'other' }))).code).toBe('conflict');
@@ -208,14 +208,14 @@ describe('the client', () => {
     expect(isNotFound(await failure(kube.delete(CONFIG_MAP, at('doomed'))))).toBe(true);
   });
 
-  test('patches on condition that nobody else has', async () => {
+  test('rejects a patch with a stale resource version', async () => {
     const { metadata } = await kube.apply(CONFIG_MAP, configMap('patched', 'x'));
     const patch = { metadata: { resourceVersion: metadata.resourceVersion }, data: { value: 'y' } };
     expect((await kube.patch(CONFIG_MAP, at('patched'), patch)).data).toEqual({ value: 'y' });
     expect(isConflict(await failure(kube.patch(CONFIG_MAP, at('patched'), patch)))).toBe(true);
   });
 
-  test('evicts, and says when a disruption budget refuses that and for how long', async () => {
+  test("evicts a pod, and reports a disruption budget's refusal with its retry delay", async () => {
     const labels = { app: 'evicted' };
     const pod = {
       apiVersion: 'v1',
@@ -243,7 +243,7 @@ describe('the client', () => {
       metadata: at('evicted'),
       spec: { maxUnavailable: 0, selector: { matchLabels: labels } },
     });
-    // Nothing here counts pods, so the budget says that it does not know yet.
+    // No controller counts pods here, so the budget has no status yet.
     const refused = await failure(evict());
     expect([refused.code, refused.status, refused.retryAfterMs]).toEqual(['unavailable', 429, 10_000]);
     await kube.delete(POD_DISRUPTION_BUDGET, at('evicted'));
@@ -251,7 +251,7 @@ describe('the client', () => {
     expect((await kube.get(POD, at('evicted'))).metadata.deletionTimestamp).toBeDefined();
   });
 
-  test('gives up what takes too long, or is not wanted any more', async () => {
+  test('fails a call that times out or is aborted', async () => {
     const slow = kubeClient(server.kubeconfig(TOKENS.admin, proxy.url), 200);
     const isList = ({ path }: { path: string }): boolean => path.endsWith('/configmaps');
     proxy.next(isList, { kind: 'delay', ms: 2000 });
@@ -266,7 +266,7 @@ describe('the client', () => {
     slow.close();
   });
 
-  test('says unavailable when the connection breaks, and heeds when to come back', async () => {
+  test('reports a broken connection as unavailable, and passes on Retry-After', async () => {
     proxy.next(({ write }) => write, { kind: 'reset', done: true });
     expect((await failure(kube.apply(CONFIG_MAP, configMap('cut', 'x')))).code).toBe('unavailable');
     expect((await kube.get(CONFIG_MAP, at('cut'))).data).toEqual({ value: 'x' });
@@ -275,7 +275,7 @@ describe('the client', () => {
     expect([busy.code, busy.retryAfterMs]).toEqual(['unavailable', 7000]);
   });
 
-  test('takes no answer of a proxy for an empty list', async () => {
+  test("does not mistake a proxy's response for an empty list", async () => {
     proxy.next(({ path }) => path.endsWith('/configmaps'), { kind: 'refuse', status: 200 });
     const nonsense = await failure(kube.list(CONFIG_MAP, { namespace: 'default' }));
     expect([nonsense.code, nonsense.message]).toEqual([
@@ -284,7 +284,7 @@ describe('the client', () => {
     ]);
   });
 
-  test('knows which kinds there are', async () => {
+  test('discovers which kinds the API server serves', async () => {
     expect([await kube.serves(STATEFUL_SET), await kube.serves(PROBE), await kube.serves(LEASE)]).toEqual([
       true,
       false,
@@ -294,7 +294,7 @@ describe('the client', () => {
   });
 });
 
-/** Reads the server before each look, as a cache does that is never behind. */
+/** A cache that is filled from the server before each use, and so is never stale. */
 class FreshCache<T extends KubeObject> implements Cache<T> {
   readonly #objects = new Map<string, T>();
 
@@ -313,7 +313,7 @@ class FreshCache<T extends KubeObject> implements Cache<T> {
   }
 }
 
-describe('applying', () => {
+describe('the applier', () => {
   let owner: OwnerReference;
 
   beforeAll(async () => {
@@ -330,7 +330,7 @@ describe('applying', () => {
     return field === undefined ? outcome : `${outcome} ${field}`;
   }
 
-  test('every kind of child writes once, and nothing ever after, also by an operator that starts anew', async () => {
+  test('writes each kind of child once, and never again, even after a restart', async () => {
     const applier = new Applier(kube, silent, systemClock);
     const children = samples('steady', owner);
     for (const { type, object } of children) {
@@ -345,7 +345,7 @@ describe('applying', () => {
     expect(proxy.writes).toBe(writes);
   });
 
-  test('undoes what others change of ours, and leaves alone what is not', async () => {
+  test("reverts changes to the operator's fields, and leaves other fields alone", async () => {
     const children = samples('touched', owner);
     const [{ object: map }, , , { object: service, type: serviceType }, { object: set }] = children as [
       { object: KubeObject },
@@ -430,7 +430,7 @@ describe('applying', () => {
     await edit(STATEFUL_SET, 'touched', { metadata: { finalizers: null } });
   });
 
-  test('takes what is not wanted any more away, though only ours', async () => {
+  test("removes fields that are no longer desired, but only the operator's", async () => {
     const applier = new Applier(kube, silent, systemClock);
     const wanted = { ...configMap('shrinks', 'x', owner), data: { a: '1', b: '2' } };
     await apply(applier, CONFIG_MAP, wanted);
@@ -439,7 +439,7 @@ describe('applying', () => {
     expect((await kube.get(CONFIG_MAP, at('shrinks'))).data).toEqual({ a: '1', theirs: '3' });
   });
 
-  test('owns its fields again when somebody has wiped out who owns what', async () => {
+  test('regains ownership after managedFields was cleared', async () => {
     const wanted = configMap('wiped', 'x', owner);
     await apply(new Applier(kube, silent, systemClock), CONFIG_MAP, wanted);
     await edit(CONFIG_MAP, 'wiped', { metadata: { managedFields: [{}] } });
@@ -448,20 +448,20 @@ describe('applying', () => {
     expect(await apply(new Applier(kube, silent, systemClock), CONFIG_MAP, wanted)).toBe('unchanged');
   });
 
-  test('never overwrites what is not ours, whether it was known or not', async () => {
+  test('never overwrites a foreign object, cached or not', async () => {
     const theirs = { ...configMap('foreign', 'theirs'), metadata: at('foreign') };
     await kube.raw({ method: 'POST', path: pathOf(CONFIG_MAP, { namespace: 'default' }), body: theirs });
     const applier = new Applier(kube, silent, systemClock);
     const known = await failure(apply(applier, CONFIG_MAP, configMap('foreign', 'ours', owner)));
     expect([known.code, known.message]).toEqual([
       'conflict',
-      expect.stringContaining('not made by this operator'),
+      expect.stringContaining('not created by this operator'),
     ]);
     const unknown = await failure(
       applier.apply(CONFIG_MAP, configMap('foreign', 'ours', owner), new FreshCache<ConfigMap>()),
     );
     expect([unknown.code, unknown.message]).toEqual([known.code, known.message]);
-    // Nor does it become ours, and go with its owner, because we don't ask for anything else.
+    // Nor is a foreign object with the desired content adopted, which would delete it with the owner.
     const same = await failure(
       applier.apply(CONFIG_MAP, configMap('foreign', 'theirs', owner), new FreshCache<ConfigMap>()),
     );
@@ -473,7 +473,7 @@ describe('applying', () => {
     expect((await kube.get(CONFIG_MAP, at('foreign'))).data).toEqual({ value: 'theirs' });
   });
 
-  test('waits for what is being deleted, and does not take a later object for it', async () => {
+  test('waits for a terminating object, and does not confuse it with its successor', async () => {
     const applier = new Applier(kube, silent, systemClock);
     const wanted = configMap('terminating', 'x', owner);
     await apply(applier, CONFIG_MAP, wanted);
@@ -487,7 +487,7 @@ describe('applying', () => {
     expect(await apply(applier, CONFIG_MAP, wanted)).toBe('created');
   });
 
-  test('does not write again because its cache is behind', async () => {
+  test('does not repeat a write when the cache is stale', async () => {
     const applier = new Applier(kube, silent, systemClock);
     await apply(applier, CONFIG_MAP, configMap('behind', 'x', owner));
     const behind = await FreshCache.of(CONFIG_MAP);
@@ -499,7 +499,7 @@ describe('applying', () => {
     });
   });
 
-  test('objects and statuses of a kind of its own writes only what differs', async () => {
+  test('writes a custom resource and its status only when they differ', async () => {
     await kube.apply(CUSTOM_RESOURCE_DEFINITION, PROBE_DEFINITION);
     await until(() => kube.serves(PROBE));
     const { apiVersion, kind } = PROBE;
@@ -534,7 +534,7 @@ describe('applying', () => {
     expect(await apply(applier, PROBE, probe)).toBe('unchanged');
     expect(proxy.writes).toBe(writes);
     expect(await say(applier, { ready: 2, conditions: [] })).toBe('changed');
-    // What the server fills in is no reason to write again.
+    // Defaults that the server fills in cause no further write.
     expect(await say(applier, { ready: 2, conditions: [] })).toBe('unchanged');
     expect(await kube.get(PROBE, at('probe'))).toMatchObject({
       spec: probe.spec,
@@ -543,7 +543,7 @@ describe('applying', () => {
   });
 });
 
-describe('an election', () => {
+describe('leader election', () => {
   const lease = at('operator');
 
   function candidate(identity: string, heard: string[]): Elector {
@@ -562,7 +562,7 @@ describe('an election', () => {
     });
   }
 
-  test('has one leader, another as soon as it stops, and another when it dies', async () => {
+  test('has one leader, and fails over when the leader stops or crashes', async () => {
     const heard: string[] = [];
     const [a, b, c] = ['a', 'b', 'c'].map((identity) => candidate(identity, heard)) as [
       Elector,
@@ -580,7 +580,7 @@ describe('an election', () => {
     expect(heard).toEqual(['a leads', 'a lost', 'b leads']);
     c.start();
     await until(() => c.leader === 'b');
-    // As if it had died: nothing of it reaches the API server.
+    // Simulates a crash: no request for the lease reaches the API server.
     const dead = (request: { write: boolean; path: string }): boolean => request.path.includes('/leases/');
     proxy.plan = (request) => (dead(request) && !c.leading ? { kind: 'refuse', status: 503 } : undefined);
     await until(() => heard.includes('b lost'));
@@ -593,7 +593,7 @@ describe('an election', () => {
   });
 });
 
-describe('an event', () => {
+describe('the event recorder', () => {
   interface Told extends KubeObject {
     readonly reason: string;
     readonly note: string;
@@ -622,7 +622,7 @@ describe('an event', () => {
     return items.filter((event) => event.metadata.name.startsWith(`${name}.`));
   }
 
-  test('is written once with the count of its repetitions', async () => {
+  test('writes a repeated event once, with a count', async () => {
     const about = await kube.apply(CONFIG_MAP, configMap('told', 'x'));
     const events = recorder();
     const scaled = {
@@ -643,7 +643,7 @@ describe('an event', () => {
     expect((await told('told')).length).toBe(2);
   });
 
-  test('does not flood the API server, nor come from there what fails', async () => {
+  test('limits the rate of events, and drops an event that fails', async () => {
     const about = await kube.apply(CONFIG_MAP, configMap('flood', 'x'));
     const events = recorder();
     proxy.next(({ path }) => path.includes('/events'), { kind: 'refuse', status: 500 });

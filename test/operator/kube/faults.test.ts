@@ -46,13 +46,13 @@ function client(file: string): KubeClient {
   return kubeClient(file, 3000);
 }
 
-/** An informer of a test's own ConfigMaps that checks what it is told. */
+/** An informer of one test's ConfigMaps that validates its notifications. */
 class Watcher {
   readonly informer: Informer<ConfigMap>;
-  /** What was told that can't be true. */
+  /** Inconsistent notifications. */
   readonly wrong: string[] = [];
   readonly #shown = new Map<string, ConfigMap>();
-  /** Objects that somebody has asked the server to delete. */
+  /** UIDs of the objects whose deletion was requested. */
   readonly doomed = new Set<string>();
 
   constructor(labelSelector: string, silenceMs = 400) {
@@ -88,7 +88,7 @@ class Watcher {
     });
   }
 
-  /** Whether it shows, and has told, exactly what the server has. */
+  /** Whether the cache and the notifications both match the server. */
   async shows(labelSelector: string): Promise<boolean> {
     const { items } = await direct.list(CONFIG_MAP, { namespace: 'default', labelSelector });
     return (
@@ -112,7 +112,7 @@ function labelled(name: string, value: string, suite: string): ConfigMap {
 
 describe('an informer', () => {
   test.each(SEEDS)(
-    'shows what there is and tells nothing untrue, whatever fails (seed %i)',
+    "converges to the server's state with consistent notifications under random faults (seed %i)",
     async (seed) => {
       const suite = `informer-${seed}`;
       const random = new SeededRandom(seed);
@@ -147,14 +147,14 @@ describe('an informer', () => {
     60_000,
   );
 
-  test('goes on after the API server was killed, and lists anew when that has forgotten its version', async () => {
+  test('survives an API server restart, and relists when its resource version has expired', async () => {
     const suite = 'restart';
     const watcher = new Watcher(`suite=${suite}`, 60_000);
     watcher.informer.start();
     const names = ['restart-1', 'restart-2', 'restart-3'];
     for (const name of names) await direct.apply(CONFIG_MAP, labelled(name, 'x', suite));
     await until(() => watcher.shows(`suite=${suite}`));
-    // It hears nothing while everything changes and the server forgets how.
+    // The informer is disconnected while the objects change and the server loses its watch history.
     proxy.plan = () => ({ kind: 'reset', done: false });
     proxy.cutWatches();
     for (const { metadata } of watcher.informer.list()) watcher.doomed.add(metadata.uid ?? '');
@@ -173,7 +173,7 @@ describe('an informer', () => {
     expect(asked.join()).toMatch(/^(watch,)+list/);
   }, 60_000);
 
-  test('resumes a watch that was cut without listing anything again', async () => {
+  test('resumes a broken watch without relisting', async () => {
     const suite = 'resume';
     const watcher = new Watcher(`suite=${suite}`, 60_000);
     watcher.informer.start();
@@ -191,9 +191,9 @@ describe('an informer', () => {
   });
 });
 
-describe('an election', () => {
+describe('leader election', () => {
   test.each(SEEDS)(
-    'never has two leaders, whatever fails (seed %i)',
+    'never has two leaders under random faults (seed %i)',
     async (seed) => {
       const leading = new Set<string>();
       const wrong: string[] = [];
@@ -223,7 +223,7 @@ describe('an election', () => {
       for (const elector of electors) elector.start();
       for (let term = 1; term <= 4; term++) {
         await until(() => terms >= term);
-        // The leader is cut off, or stops and stands again.
+        // The leader is disconnected, or stops and competes again.
         const leader = electors.find((elector) => elector.leading);
         if (random.chance(0.5)) {
           await leader?.stop();
@@ -246,7 +246,7 @@ describe('an election', () => {
 
 describe('informer, queue and applier together', () => {
   test.each(SEEDS)(
-    'bring about what is wanted, undo what others do, then write nothing (seed %i)',
+    'reach the desired state, revert foreign changes, then stop writing (seed %i)',
     async (seed) => {
       const suite = `loop-${seed}`;
       const random = new SeededRandom(seed);

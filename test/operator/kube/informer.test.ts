@@ -42,8 +42,8 @@ async function synced(): Promise<void> {
   heard.length = 0;
 }
 
-describe('an informer lists', () => {
-  test('page by page, and shows nothing until it has all', async () => {
+describe('an informer that lists', () => {
+  test('reads page by page, and exposes nothing until the list is complete', async () => {
     const first = await kube.page([configMap('a', '5')], '10', 'more');
     expect([first.limit, first.continue, first.labelSelector]).toEqual([500, undefined, 'app=agenthub']);
     expect([informer.synced, informer.list(), heard]).toEqual([false, [], []]);
@@ -53,7 +53,7 @@ describe('an informer lists', () => {
     expect(kube.watching.options).toMatchObject({ resourceVersion: '10', labelSelector: 'app=agenthub' });
   });
 
-  test('from the beginning if the list expires between two pages, in the end all at once', async () => {
+  test('restarts a list that expires between pages, and finally drops pagination', async () => {
     for (let attempt = 1; attempt <= 2; attempt++) {
       await kube.page([configMap('a', '5')], '10', 'more');
       await kube.take('list').fail(expired());
@@ -64,7 +64,7 @@ describe('an informer lists', () => {
     expect([options.limit, options.continue, heard]).toEqual([undefined, undefined, ['+b@6']]);
   });
 
-  test('for ever, however often that fails, and says why it is behind', async () => {
+  test('retries indefinitely, and exposes the failure', async () => {
     const waits: number[] = [];
     for (let attempt = 1; attempt <= 12; attempt++) {
       await kube.take('list').fail(refused());
@@ -78,7 +78,7 @@ describe('an informer lists', () => {
     expect([informer.synced, informer.failure]).toEqual([true, undefined]);
   });
 
-  test('no earlier than it is told to', async () => {
+  test('honors Retry-After', async () => {
     await kube.take('list').fail(refused(20_000));
     clock.advance(19_999);
     expect(kube.calls).toEqual([]);
@@ -87,10 +87,10 @@ describe('an informer lists', () => {
   });
 });
 
-describe('an informer watches', () => {
+describe('an informer that watches', () => {
   beforeEach(synced);
 
-  test('and tells of every change', () => {
+  test('notifies handlers of every change', () => {
     const { handler } = kube.watching;
     handler.added(configMap('c', '11'));
     handler.modified(configMap('a', '12'));
@@ -105,7 +105,7 @@ describe('an informer watches', () => {
     expect(informer.get({ namespace: 'default', name: 'a' })?.metadata.resourceVersion).toBe('12');
   });
 
-  test('on from the last version it heard of, when the server ends the watch', () => {
+  test('resumes from the last version when the server ends the watch', () => {
     kube.watching.handler.modified(configMap('a', '12'));
     kube.watching.handler.bookmark('40');
     kube.watching.handler.ended();
@@ -113,7 +113,7 @@ describe('an informer watches', () => {
     expect(kube.watching.options.resourceVersion).toBe('40');
   });
 
-  test('on after a while, when the watch breaks or is over at once', () => {
+  test('backs off when the watch breaks or ends immediately', () => {
     kube.watching.handler.modified(configMap('a', '12'));
     kube.watching.handler.ended(refused());
     expect(kube.watches.length).toBe(1);
@@ -128,14 +128,14 @@ describe('an informer watches', () => {
     expect([kube.watches.length, kube.watching.options.resourceVersion]).toEqual([6, '12']);
   });
 
-  test('and lists anew at once when its version is no longer kept, telling what it missed', async () => {
+  test('relists immediately when its version has expired, and reports the missed changes', async () => {
     kube.watching.handler.ended(expired());
     await kube.page([configMap('a', '50'), configMap('c', '51')], '60');
     expect(heard).toEqual(['-b', '~a@5→50', '+c@51']);
     expect(kube.watching.options.resourceVersion).toBe('60');
   });
 
-  test('and does not storm a server that keeps no version at all', async () => {
+  test('backs off when every version expires', async () => {
     kube.watching.handler.ended(expired());
     await kube.page([configMap('a', '5'), configMap('b', '6')], '10');
     kube.watching.handler.ended(expired());
@@ -145,7 +145,7 @@ describe('an informer watches', () => {
     expect(heard).toEqual([]);
   });
 
-  test('on when the watch has gone silent, and does not hear the old one any more', () => {
+  test('reopens a silent watch, and ignores events of the old one', () => {
     const old = kube.watching;
     old.handler.opened();
     clock.advance(50_000);
@@ -160,7 +160,7 @@ describe('an informer watches', () => {
     expect([heard, kube.watches.length]).toEqual([[], 2]);
   });
 
-  test('and doubts its version after two watches that were silent from the start', async () => {
+  test('relists after two watches without any event', async () => {
     kube.watching.handler.opened();
     clock.advance(60_000);
     expect(kube.watches.length).toBe(2);
@@ -169,7 +169,7 @@ describe('an informer watches', () => {
     expect([kube.watches.length, kube.calls.length]).toEqual([2, 1]);
   });
 
-  test('no more once stopped', () => {
+  test('ends its watch when it is stopped', () => {
     const old = kube.watching;
     informer.stop();
     old.handler.added(configMap('c', '11'));
@@ -229,10 +229,10 @@ describe('a quiet watch', () => {
   });
 });
 
-describe('an informer never goes back', () => {
+describe("an informer's cache", () => {
   beforeEach(synced);
 
-  test('to a list that is older than what it has seen', async () => {
+  test('rejects a list that is older than the last version seen', async () => {
     kube.watching.handler.added(configMap('c', '70'));
     kube.watching.handler.ended(expired());
     await kube.page([configMap('a', '5')], '9');
@@ -242,7 +242,7 @@ describe('an informer never goes back', () => {
     expect([heard, informer.failure]).toEqual([['+c@70'], undefined]);
   });
 
-  test('unless the server insists: then it was restored from a backup', async () => {
+  test('accepts an older list that the server repeats, as after a restore from backup', async () => {
     kube.watching.handler.added(configMap('c', '70'));
     kube.watching.handler.ended(expired());
     for (let attempt = 1; attempt <= 4; attempt++) {
@@ -253,7 +253,7 @@ describe('an informer never goes back', () => {
     expect(kube.watching.options.resourceVersion).toBe('9');
   });
 
-  test('to an object that is older than the one it has', () => {
+  test('ignores an object that is older than the cached one', () => {
     informer.observe(configMap('a', '30'));
     kube.watching.handler.modified(configMap('a', '25'));
     kube.watching.handler.modified(configMap('a', '30'));
@@ -261,24 +261,24 @@ describe('an informer never goes back', () => {
   });
 });
 
-describe('what was written by ourselves', () => {
+describe('an object that the operator has written', () => {
   beforeEach(synced);
 
-  test('is seen at once, and told once', () => {
+  test('is cached immediately, and reported once', () => {
     informer.observe(configMap('c', '11'));
     expect(informer.get({ namespace: 'default', name: 'c' })).toBeDefined();
     kube.watching.handler.added(configMap('c', '11'));
     expect(heard).toEqual(['+c@11']);
   });
 
-  test('is not taken for there if the watch has already told that it is gone', () => {
+  test('is not cached if the watch has already reported its deletion', () => {
     kube.watching.handler.added(configMap('c', '11'));
     kube.watching.handler.deleted(configMap('c', '12'));
     informer.observe(configMap('c', '11'));
     expect([heard, informer.list().length]).toEqual([['+c@11', '-c'], 2]);
   });
 
-  test('is not taken for deleted because an older list lacks it', async () => {
+  test('is not evicted by an older list that lacks it', async () => {
     kube.watching.handler.ended(expired());
     informer.observe(configMap('c', '61'));
     await kube.page([configMap('a', '5'), configMap('b', '6')], '60');
@@ -288,7 +288,7 @@ describe('what was written by ourselves', () => {
     expect(heard).toEqual(['+c@61', '-c']);
   });
 
-  test('is another object if it has another uid', () => {
+  test('counts as a new object if its UID differs', () => {
     informer.observe(configMap('a', '11', { uid: 'second' }));
     kube.watching.handler.deleted(configMap('a', '10'));
     expect(heard).toEqual(['-a', '+a@11']);
@@ -297,7 +297,7 @@ describe('what was written by ourselves', () => {
   });
 });
 
-test('an informer finds what an object owns, and forgets what it owns no more', async () => {
+test('an informer indexes objects by owner, and updates the index when ownership ends', async () => {
   const owned = (uid: string): object => ({
     ownerReferences: [{ apiVersion: 'v1', kind: 'ConfigMap', name: 'x', uid }],
   });
@@ -308,7 +308,7 @@ test('an informer finds what an object owns, and forgets what it owns no more', 
   expect([informer.ownedBy('x'), informer.ownedBy('y').length]).toEqual([[], 1]);
 });
 
-test('who waits for an informer goes on once it has everything, and a handler that throws does no harm', async () => {
+test('whenSynced resolves after the first list, even if a handler throws', async () => {
   const order: string[] = [];
   informer.subscribe({
     added() {

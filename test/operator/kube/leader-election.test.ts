@@ -16,7 +16,7 @@ let clock: VirtualClock;
 let kube: ScriptedKube;
 let elector: Elector;
 let heard: string[];
-/** Ends the work of the leader; absent: it ends at once. */
+/** Resolves when the leader's work has stopped; undefined: it stops immediately. */
 let working: Promise<void> | undefined;
 
 beforeEach(() => {
@@ -67,7 +67,7 @@ async function lead(): Promise<void> {
   heard.length = 0;
 }
 
-/** Lets time pass, and what waits for it happen. */
+/** Advances the clock, and runs the timers and promises that become due. */
 async function pass(ms: number): Promise<void> {
   for (let passed = 0; passed < ms; passed += 250) {
     clock.advance(Math.min(250, ms - passed));
@@ -76,7 +76,7 @@ async function pass(ms: number): Promise<void> {
 }
 
 describe('a candidate', () => {
-  test('makes the lease if there is none, in the format that the API server demands', async () => {
+  test('creates a missing lease, in the format that the API server requires', async () => {
     await kube.take('get').fail(missing());
     const call = kube.take('create');
     expect(call.with[1]).toMatchObject({
@@ -92,7 +92,7 @@ describe('a candidate', () => {
     expect([elector.leading, elector.leader, heard]).toEqual([true, 'me', ['lead']]);
   });
 
-  test('takes a lease that was released, on condition that nobody else does', async () => {
+  test('acquires a released lease, with a resource version precondition', async () => {
     await kube.take('get').answer(lease('', '7'));
     const call = kube.take('patch');
     expect(call.with[2]).toMatchObject({
@@ -104,12 +104,12 @@ describe('a candidate', () => {
     expect([elector.leading, elector.leader, kube.calls]).toEqual([false, 'other', []]);
   });
 
-  test('waits until it has itself seen the same renewal for as long as the lease says', async () => {
+  test("waits until it has itself seen the same renewal for the lease's duration", async () => {
     for (let version = 1; version <= 5; version++) {
       await kube.take('get').answer(lease('other', `${version}`, 6));
       await pass(4000);
     }
-    // Its renew time is of 2001, and it is renewed, so it is held: clocks are not compared.
+    // The renew time is in 2001, but it changes, so the lease is held: clocks are not compared.
     expect(heard).toEqual([]);
     await kube.take('get').answer(lease('other', '5', 6));
     await pass(4000);
@@ -118,7 +118,7 @@ describe('a candidate', () => {
     expect(heard).toEqual(['lead']);
   });
 
-  test('does not take a lease that was renewed while it could not look', async () => {
+  test('does not acquire a lease that was renewed while the API server was unreachable', async () => {
     await kube.take('get').answer(lease('other', '1', 6));
     for (let attempt = 1; attempt <= 3; attempt++) {
       await pass(4000);
@@ -129,7 +129,7 @@ describe('a candidate', () => {
     expect(kube.calls).toEqual([]);
   });
 
-  test('goes on whatever the API server answers', async () => {
+  test('keeps retrying after any API error', async () => {
     for (let attempt = 1; attempt <= 10; attempt++) {
       await kube.take('get').fail(attempt % 2 === 0 ? down() : conflict());
       await pass(4000);
@@ -154,7 +154,7 @@ describe('a leader', () => {
     expect([heard, elector.leading]).toEqual([[], true]);
   });
 
-  test('survives errors that are shorter than its time', async () => {
+  test('survives an outage that is shorter than the renew deadline', async () => {
     for (let attempt = 1; attempt <= 3; attempt++) {
       await pass(2000);
       await kube.take('patch').fail(down());
@@ -165,14 +165,14 @@ describe('a leader', () => {
     expect([heard, elector.leading]).toEqual([[], true]);
   });
 
-  test('stops by itself before others may take over, though no request ends', async () => {
+  test('steps down before others may take over, even if its request hangs', async () => {
     await pass(9750);
     expect(heard).toEqual([]);
     await pass(250);
     expect([heard, elector.leading]).toEqual([['lost', 'ended'], false]);
   });
 
-  test('does not lead by an answer that came too late', async () => {
+  test('ignores a renewal whose response arrives too late', async () => {
     await pass(2000);
     const call = kube.take('patch');
     await pass(12_500);
@@ -180,7 +180,7 @@ describe('a leader', () => {
     expect([heard, elector.leading]).toEqual([['lost', 'ended'], false]);
   });
 
-  test('writes once more if its own write was done though its answer was lost', async () => {
+  test('renews again after a write that succeeded but lost its response', async () => {
     await pass(2000);
     await kube.take('patch').fail(down());
     await pass(2000);
@@ -192,7 +192,7 @@ describe('a leader', () => {
     expect([heard, elector.leading]).toEqual([[], true]);
   });
 
-  test('stops at once when another holds the lease, and stands again', async () => {
+  test('steps down immediately when another candidate holds the lease, and competes again', async () => {
     await pass(2000);
     await kube.take('patch').fail(conflict());
     await kube.take('get').answer(lease('other', '9'));
@@ -203,7 +203,7 @@ describe('a leader', () => {
     expect(heard).toEqual(['lost', 'ended', 'lead']);
   });
 
-  test('does not lead again before its former work has ended', async () => {
+  test('does not lead again before the work of its previous term has stopped', async () => {
     let end = (): void => {};
     working = new Promise((resolve) => (end = resolve));
     await pass(2000);
@@ -234,7 +234,7 @@ describe('a leader', () => {
     expect(clock.pending).toBe(0);
   });
 
-  test('that stops does not release what another holds', async () => {
+  test("that stops does not release another candidate's lease", async () => {
     const stopped = elector.stop();
     await turn();
     await kube.take('get').answer(lease('other', '5'));
@@ -243,7 +243,7 @@ describe('a leader', () => {
   });
 });
 
-test('times have six decimals', () => {
+test('lease times have six decimals', () => {
   expect(microTime(1_000_000_000_123.5)).toBe('2001-09-09T01:46:40.123500Z');
   expect(microTime(1_000_000_000_007)).toBe('2001-09-09T01:46:40.007000Z');
 });

@@ -43,7 +43,7 @@ function response(...chunks: (string | Buffer)[]): ReadableStream<Uint8Array> {
 const line = (type: string, object: object): string => `${JSON.stringify({ type, object })}\n`;
 
 describe('a watch', () => {
-  test('is told line by line, however the bytes are cut', async () => {
+  test('delivers events line by line, however the bytes are chunked', async () => {
     const text = Buffer.from(
       line('ADDED', configMap('ä', '1')) +
         line('MODIFIED', configMap('b', '2')) +
@@ -60,14 +60,14 @@ describe('a watch', () => {
     }
   });
 
-  test('says that its version is no longer kept', async () => {
+  test('reports an expired resource version', async () => {
     const status = { kind: 'Status', code: 410, reason: 'Expired', message: 'too old' };
     const { said, ended } = listen(response(line('ERROR', status), line('ADDED', configMap('a', '1'))));
     expect(isExpired(await ended)).toBe(true);
     expect(said).toEqual(['opened']);
   });
 
-  test('ends with an error at what is no event, or can not be taken in', async () => {
+  test('ends with an error on a malformed event, or when the handler throws', async () => {
     for (const [text, mistake] of [
       ['<html>\n', undefined],
       ['{"type":"ADDED"}\n', undefined],

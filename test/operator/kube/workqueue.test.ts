@@ -12,13 +12,13 @@ function queue(taken?: (waitedMs: number) => void): WorkQueue {
 }
 
 describe('a work queue', () => {
-  test('gives keys in the order in which they became ready, each once', () => {
+  test('returns keys in the order in which they became ready, each once', () => {
     const work = queue();
     for (const key of ['a', 'b', 'a', 'c', 'b']) work.add(key, 0);
     expect([work.take(0), work.take(0), work.take(0), work.take(0)]).toEqual(['a', 'b', 'c', undefined]);
   });
 
-  test('gives a key that was added while it was worked on once more, and not before that is done', () => {
+  test('requeues a key that was added during processing, after the processing is done', () => {
     const work = queue();
     work.add('a', 0);
     work.take(0);
@@ -31,7 +31,7 @@ describe('a work queue', () => {
     expect([work.take(5), work.nextDue(5)]).toEqual([undefined, Infinity]);
   });
 
-  test('waits until the earliest time that was asked for', () => {
+  test('delays a key until the earliest requested time', () => {
     const work = queue();
     work.addAfter('a', 500, 0);
     work.addAfter('a', 200, 0);
@@ -44,7 +44,7 @@ describe('a work queue', () => {
     ]);
   });
 
-  test('does not let a key wait that something happened to', () => {
+  test('makes a waiting key ready when it is added', () => {
     const work = queue();
     work.addAfter('a', 500, 0);
     work.add('a', 10);
@@ -53,7 +53,7 @@ describe('a work queue', () => {
     expect(work.take(1000)).toBeUndefined();
   });
 
-  test('remembers for when a key that is worked on was wanted', () => {
+  test('keeps the due time of a key that is being processed', () => {
     const work = queue();
     work.add('a', 0);
     work.take(0);
@@ -62,7 +62,7 @@ describe('a work queue', () => {
     expect([work.take(309), work.take(310)]).toEqual([undefined, 'a']);
   });
 
-  test('delays nothing when its clock is put back', () => {
+  test('delays nothing when the clock is set back', () => {
     const work = queue();
     work.add('working', 1_000_000);
     work.take(1_000_000);
@@ -72,7 +72,7 @@ describe('a work queue', () => {
     expect([work.take(450), work.take(899), work.take(900)]).toEqual(['b', undefined, 'a']);
   });
 
-  test('lets failures wait longer and longer, until one succeeds', () => {
+  test('backs off exponentially until a key succeeds', () => {
     const work = queue();
     const delays: number[] = [];
     for (let attempt = 1; attempt <= 6; attempt++) delays.push(work.retry('a', 0));
@@ -86,7 +86,7 @@ describe('a work queue', () => {
     expect(work.retry('b', 0, 5000)).toBe(5000);
   });
 
-  test('tells how long a key was ready before it was taken', () => {
+  test('reports how long a key was ready before it was taken', () => {
     const waited: number[] = [];
     const work = queue((ms) => waited.push(ms));
     work.add('a', 0);
@@ -109,13 +109,13 @@ const command = fc.oneof(
   fc.record({ kind: fc.constant('pass' as const), ms: fc.nat(300) }),
 );
 
-describe('whatever is done with a work queue', () => {
-  test('no key is taken twice at once, none is given early, and none is forgotten', () => {
+describe('under random operations on a work queue', () => {
+  test('no key is taken twice concurrently, returned early, or lost', () => {
     fc.assert(
       fc.property(fc.array(command, { maxLength: 200, size: 'max' }), (commands) => {
         const work = queue();
         const taken = new Set<string>();
-        /** When each key was wanted at the earliest, since it was last taken. */
+        /** The earliest due time of each key since it was last taken. */
         const wanted = new Map<string, number>();
         let now = 0;
         const want = (key: string, at: number): void => {
@@ -150,7 +150,7 @@ describe('whatever is done with a work queue', () => {
           const due = Math.min(...times, Infinity);
           ok(Math.max(work.nextDue(now), now) === Math.max(due, now), 'whoever drives it wakes up in time');
         }
-        // Once all work is done, everything that was wanted is given by the time it was wanted for.
+        // Once all processing is done, every requested key is returned by its due time.
         for (const key of taken) work.done(key, now);
         taken.clear();
         now += 2000;
