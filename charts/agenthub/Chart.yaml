@@ -1,6 +1,6 @@
 apiVersion: v2
 name: agenthub
-description: A message broker for AI agents that grows and shrinks by itself
+description: An autoscaling message broker for AI agents
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -23,13 +23,13 @@ cluster:
   spec: {}
 
 operator:
-  # If there are several, one is active, and the others are on standby.
+  # With several replicas, one is the leader, and the others are on standby.
   replicas: 1
-  # Watch only clusters in this namespace. The operator then needs no rights in others. Default: all namespaces.
+  # Watch only clusters in this namespace. The operator then needs no permissions in others. Default: all namespaces.
   watchNamespace: ''
-  # Whether the operator may read nodes, to give up brokers whose node is gone. Needs a ClusterRole.
+  # Whether the operator may read nodes, to force-delete brokers on lost nodes. Needs a ClusterRole.
   watchNodes: true
-  # Whether the operator updates the CustomResourceDefinition of BrokerCluster at its start. Helm itself never does.
+  # Whether the operator updates the CustomResourceDefinition of BrokerCluster at startup. Helm never upgrades CRDs.
   manageDefinition: true
   logLevel: info
   resources:
@@ -38,7 +38,7 @@ operator:
   podAnnotations: {}
   podLabels: {}
   nodeSelector: {}
-  # If its node is lost, it starts elsewhere after half a minute, not after five. Then it takes care of the brokers there.
+  # Reschedules the operator 30 s after its node is lost, instead of 5 min, so that it can recover that node's brokers.
   tolerations:
     - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
     - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
@@ -71,9 +71,9 @@ serviceAccount:
 rbac:
   # Whether to create roles and bindings for the operator.
   create: true
-  # Whether people who may view or edit a namespace may do the same with its BrokerClusters.
+  # Whether to aggregate permissions for BrokerClusters into the standard roles view, edit and admin.
   aggregate: true
 
-# Changes to objects of this chart, by kind, for settings without a value of their own: `Deployment: { spec: {
-# minReadySeconds: 10 } }`. Maps are merged, lists are replaced.
+# Changes to objects of this chart, by kind, for settings without a value of their own:
+# `Deployment: { spec: { minReadySeconds: 10 } }`. Maps are merged, lists are replaced.
 patches: {}

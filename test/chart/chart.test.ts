@@ -48,7 +48,7 @@ afterAll(async () => {
   await server?.remove();
 });
 
-/** What a release named hub would make, by kind and name. */
+/** The objects that a release named hub would create. */
 async function render(...args: string[]): Promise<KubeObject[]> {
   const { stdout } = await run(join(ROOT, '.tools/bin/helm'), [
     'template',
@@ -63,7 +63,7 @@ async function render(...args: string[]): Promise<KubeObject[]> {
     .filter((object) => object !== null);
 }
 
-/** Has the API server check the object to the letter. */
+/** Sends the object to the API server with strict validation. */
 async function send(object: KubeObject, dryRun = true): Promise<void> {
   const { kind, apiVersion, metadata } = object;
   const namespaced = !['ClusterRole', 'ClusterRoleBinding', 'CustomResourceDefinition'].includes(kind);
@@ -84,26 +84,23 @@ const find = (objects: readonly KubeObject[], kind: string): KubeObject => {
 };
 
 describe('the chart', () => {
-  test('is what helm thinks a chart should be', async () => {
+  test('passes helm lint', async () => {
     const { stdout } = await run(join(ROOT, '.tools/bin/helm'), ['lint', '--strict', CHART]);
     expect(stdout).toContain('0 chart(s) failed');
   });
 
-  test.each(['', ...SIZES])(
-    'makes objects that the API server takes to the letter, with values %j',
-    async (size) => {
-      const objects = await render(...(size === '' ? [] : ['--values', join(CHART, 'values', size)]));
-      expect(objects.length).toBeGreaterThan(8);
-      for (const object of objects) await send(object);
-    },
-  );
+  test.each(['', ...SIZES])('renders objects that pass strict validation, with values %j', async (size) => {
+    const objects = await render(...(size === '' ? [] : ['--values', join(CHART, 'values', size)]));
+    expect(objects.length).toBeGreaterThan(8);
+    for (const object of objects) await send(object);
+  });
 
-  test.each(SAMPLES)('comes with the sample %s, which the API server takes to the letter', async (sample) => {
+  test.each(SAMPLES)('has a sample %s that passes strict validation', async (sample) => {
     const text = readFileSync(join(CHART, 'samples', sample), 'utf8');
     for (const document of parseAllDocuments(text)) await send(document.toJS() as KubeObject);
   });
 
-  test('has the operator start elsewhere soon when its node is lost, as brokers wait for it', async () => {
+  test('reschedules the operator soon after its node is lost, because brokers depend on it', async () => {
     const { template } = find(await render(), 'Deployment').spec as {
       template: { spec: { tolerations: { key: string; tolerationSeconds: number }[] } };
     };
@@ -114,36 +111,36 @@ describe('the chart', () => {
     ]);
   });
 
-  test('takes names that are numbers to YAML', async () => {
+  test('accepts names that YAML would parse as numbers', async () => {
     const objects = await render('--namespace', '2024', '--set-string', 'operator.watchNamespace=2024');
     const { metadata, subjects } = find(objects, 'RoleBinding') as KubeObject & { subjects: object[] };
     expect(metadata.namespace).toBe('2024');
     expect(subjects[0]).toMatchObject({ namespace: '2024' });
   });
 
-  test('makes dashboards for a Grafana that does not find them by a label', async () => {
+  test('renders dashboards for a Grafana that does not select them by label', async () => {
     const values = 'dashboards.enabled=true,dashboards.labels.grafana_dashboard=null';
     expect(find(await render('--set', values), 'ConfigMap').metadata.name).toBe('hub-dashboards');
   });
 
-  test('lays patches over its objects', async () => {
+  test('merges patches into its objects', async () => {
     const objects = await render('--set', 'patches.Deployment.spec.minReadySeconds=7');
     expect(find(objects, 'Deployment').spec).toMatchObject({ replicas: 1, minReadySeconds: 7 });
   });
 
-  test.each(SIZES)('makes a cluster that is what was meant, with values %s', async (size) => {
+  test.each(SIZES)('renders the intended cluster with values %s', async (size) => {
     const cluster = find(await render('--values', join(CHART, 'values', size)), 'BrokerCluster');
     const metadata = { ...cluster.metadata, namespace: 'default', uid: 'u', generation: 1 };
     const { spec } = readBrokerCluster({ ...cluster, metadata });
     const [pool] = spec.pools;
     expect(spec.replicas).toBeGreaterThanOrEqual(pool!.minReplicas);
     expect(spec.replicas).toBeLessThanOrEqual(pool!.maxReplicas);
-    // Where brokers are on nodes of their own, so are the servers that keep their tasks.
+    // If brokers run on separate nodes, so must the NATS servers.
     const { strict, spread } = pool!.topology;
     expect(spec.nats.managed!.topology).toMatchObject({ strict, spread });
   });
 
-  test('has a sample for production that lets the operator in, wherever it is', async () => {
+  test('has a production sample whose network policy admits the operator from any namespace', async () => {
     const { template } = find(await render(), 'Deployment').spec as { template: KubeObject };
     const sample = parse(readFileSync(join(CHART, 'samples/production.yaml'), 'utf8')) as KubeObject;
     const { networkPolicy } = readBrokerCluster({
@@ -159,7 +156,7 @@ describe('the chart', () => {
     expect(template.metadata.labels).toMatchObject(operator.podSelector!.matchLabels);
   });
 
-  test("has a test that the brokers let in, whatever the agents' tokens are", async () => {
+  test("has a Helm test that authenticates regardless of the agents' tokens", async () => {
     const args = ['--set', 'cluster.spec.auth.tokens.secretName=several'];
     const pod = find(await render(...args), 'Pod') as KubeObject & {
       spec: { containers: { env: object[] }[] };
@@ -170,7 +167,7 @@ describe('the chart', () => {
     });
   });
 
-  test('has no test that can not pass: it would need a certificate, and has none', async () => {
+  test('omits the Helm test if a client certificate is required', async () => {
     const tls = 'cluster.spec.tls.secretName=tls,cluster.spec.tls.clientCa.secretName=ca';
     const optional = 'cluster.spec.auth.clientCertificates.required=false';
     const isTested = async (...values: string[]): Promise<boolean> =>
@@ -179,7 +176,7 @@ describe('the chart', () => {
     expect(await isTested(tls, optional)).toBe(true);
   });
 
-  test('tells the operator only what it knows', async () => {
+  test('sets only environment variables that the operator knows', async () => {
     const values = 'operator.watchNamespace=agents,cluster.enabled=false';
     const deployment = find(await render('--set', values), 'Deployment');
     const { template } = deployment.spec as {
@@ -200,7 +197,7 @@ describe('the chart', () => {
     for (const { name } of env) expect(source).toContain(name);
   });
 
-  test('lets only one of several releases act, with a lease that each of their operators may take', async () => {
+  test('gives the operators of several releases one lease that each may acquire', async () => {
     const [one, other] = await Promise.all(
       ['one', 'other'].map((namespace) => render('--namespace', namespace)),
     );
@@ -216,18 +213,18 @@ describe('the chart', () => {
     ]);
     expect(lease(other!)).toEqual(lease(one!));
     expect(election(one!).map(({ namespace }) => namespace)).toEqual(['default', 'default']);
-    // Helm does not let two releases make the same object.
+    // Helm does not let two releases own the same object.
     expect(election(other!).map(({ name }) => name)).not.toContain(election(one!)[0]!.name);
   });
 
-  test('lets an operator for all namespaces see which of them have one of their own', async () => {
+  test('lets a cluster-wide operator read the leases of namespace-scoped operators', async () => {
     const roles = (await render()).filter(({ kind }) => kind === 'ClusterRole');
     const rules = (roles as (KubeObject & { rules: object[] })[]).flatMap((role) => role.rules);
     const about = { apiGroups: ['coordination.k8s.io'], resources: ['leases'] };
     expect(rules).toContainEqual({ ...about, resourceNames: [NAMESPACE_LEASE], verbs: ['get'] });
   });
 
-  test('asks for no rights beyond one namespace if it is to watch only that', async () => {
+  test('requests no cluster-wide permissions for a namespace-scoped operator', async () => {
     const objects = await render(
       '--set',
       'operator.watchNamespace=default,operator.watchNodes=false,operator.manageDefinition=false,rbac.aggregate=false',
@@ -235,14 +232,14 @@ describe('the chart', () => {
     expect(objects.filter(({ kind }) => kind.startsWith('Cluster'))).toEqual([]);
   });
 
-  test('is installed by whoever may administer a namespace, if somebody else has made the roles', async () => {
+  test('can be installed by a namespace administrator if the roles already exist', async () => {
     const values =
       'operator.watchNamespace=default,operator.watchNodes=false,operator.manageDefinition=false';
     for (const file of ['rbac', 'rbac-people']) {
       for (const object of await render('--set', values, '--show-only', `templates/${file}.yaml`))
         await send(object, false);
     }
-    // What `admin` is made of: here is no controller that puts it together.
+    // The parts of the role `admin`, because no controller aggregates them here.
     const parts = ['system:aggregate-to-admin', 'system:aggregate-to-edit', 'system:aggregate-to-view'];
     for (const role of [...parts, 'default:hub-operator:edit', 'default:hub-operator:view']) {
       const apiVersion = 'rbac.authorization.k8s.io/v1';
@@ -267,7 +264,7 @@ describe('the chart', () => {
   test.each([
     ['operator.logLevel=loud', /logLevel/],
     ['cluster.name=Hub', /name/],
-    ['operator.watchNamespace=agents', /nobody would look after the cluster in default/],
+    ['operator.watchNamespace=agents', /no operator would manage the cluster in default/],
     ['clusters.enabled=true', /clusters/],
   ])('refuses %s', async (value, message) => {
     await expect(render('--set', value)).rejects.toThrow(message);

@@ -1,5 +1,5 @@
-# Pods show the token of their service account, other agents a token from your identity provider. The policy in a Secret
-# says what each of them may do. cert-manager issues the certificate, and renews it.
+# Pods authenticate with their service account token, other agents with a JWT from your identity provider. The policy
+# in a Secret authorizes them. cert-manager issues and renews the certificate.
 apiVersion: agenthub.io/v1alpha1
 kind: BrokerCluster
 metadata:

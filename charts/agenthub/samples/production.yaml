@@ -11,7 +11,7 @@ spec:
   auth:
     tokens: { secretName: hub-tokens }
     adminTokens: { secretName: hub-admin-tokens }
-  # Agents outside can reach only the load balancer, not single brokers.
+  # Agents outside can reach only the load balancer, not individual brokers.
   service: { type: LoadBalancer, advertise: false }
   monitoring:
     serviceMonitor: { enabled: true }

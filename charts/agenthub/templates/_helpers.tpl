@@ -11,7 +11,7 @@
 {{- .Values.operator.watchNamespace | default "default" -}}
 {{- end -}}
 
-{{/* That of an operator for one namespace has another name, by which those for all know to leave it alone. */}}
+{{/* A namespace-scoped operator's lease has another name, which tells cluster-wide operators to skip that namespace. */}}
 {{- define "agenthub.lease" -}}
 {{- ternary "agenthub-namespace-operator" "agenthub-operator" (ne .Values.operator.watchNamespace "") -}}
 {{- end -}}
@@ -37,7 +37,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
-{{/* The rights of the operator in the namespaces of its clusters. */}}
+{{/* The operator's permissions in the namespaces of its clusters. */}}
 {{- define "agenthub.rules" -}}
 - apiGroups: [agenthub.io]
   resources: [brokerclusters]
@@ -79,7 +79,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: ['']
   resources: [persistentvolumeclaims]
   verbs: [list, patch]
-# To warn if another autoscaler works on the same cluster.
+# To warn if another autoscaler targets the same cluster.
 - apiGroups: [autoscaling]
   resources: [horizontalpodautoscalers]
   verbs: [list, watch]
@@ -87,19 +87,19 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   resources: [events]
   verbs: [create, patch]
 {{- if not .Values.operator.watchNamespace }}
-# To leave namespaces to operators of their own.
+# To skip namespaces that have their own operator.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   resourceNames: [agenthub-namespace-operator]
   verbs: [get]
 {{- end }}
-# To report why Kubernetes creates no pods, such as for a quota: only Events say so.
+# To report why Kubernetes creates no pods, such as an exceeded quota. Only Events have the reason.
 - apiGroups: ['']
   resources: [events]
   verbs: [list]
 {{- end -}}
 
-{{/* Whether brokers let clients in that have no certificate. The test has none. */}}
+{{/* Whether brokers accept clients without a certificate, such as the Helm test. */}}
 {{- define "agenthub.testable" -}}
 {{- $spec := .Values.cluster.spec -}}
 {{- $certificates := ($spec.auth | default dict).clientCertificates | default dict -}}

@@ -23,7 +23,7 @@ spec:
 {{- if .Values.cluster.enabled }}
 {{- $one := .Values.operator.watchNamespace | default .Release.Namespace }}
 {{- if ne $one .Release.Namespace }}
-{{- fail (printf "operator.watchNamespace is %s, so nobody would look after the cluster in %s: install the release in %s, or set cluster.enabled=false" $one .Release.Namespace $one) }}
+{{- fail (printf "operator.watchNamespace is %s, so no operator would manage the cluster in %s: install the release in %s, or set cluster.enabled=false" $one .Release.Namespace $one) }}
 {{- end }}
 {{ include "agenthub.patched" (list . "agenthub.object.cluster") }}
 {{- end }}

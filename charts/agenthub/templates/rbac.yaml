@@ -45,7 +45,7 @@ subjects:
     namespace: {{ .Release.Namespace | quote }}
 {{- if or .Values.operator.watchNodes .Values.operator.manageDefinition }}
 ---
-# The rights on objects without a namespace.
+# Permissions for cluster-scoped objects.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -81,7 +81,7 @@ subjects:
     namespace: {{ .Release.Namespace | quote }}
 {{- end }}
 ---
-# For the election of the active operator.
+# For leader election.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -3,8 +3,8 @@
 {{- $spec := .Values.cluster.spec }}
 {{- $auth := $spec.auth | default dict }}
 {{- $port := ($spec.service | default dict).port | default 50051 }}
-# Publishes a task through the Service, as agents do, and gets its result. The operator's token works whatever the rules
-# for agents are.
+# Publishes a task through the Service, as agents do, and gets its result. The operator's token works regardless of
+# how agents authenticate.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -60,7 +60,7 @@ spec:
         {{- if $spec.tls }}
         - name: AGENTHUB_CLIENT_TLS
           value: 'true'
-        # An additional authority, besides the public ones. The file may be missing.
+        # An additional CA, besides the system root CAs. The file may be missing.
         - name: NODE_EXTRA_CA_CERTS
           value: /tls/ca.crt
         {{- end }}
