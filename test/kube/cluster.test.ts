@@ -17,7 +17,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster?.down());
 
-test('one helm install and one object are a cluster that is ready', async () => {
+test('one helm install and one BrokerCluster give a ready cluster', async () => {
   await install(cluster);
   await hub.apply(HUB);
   await hub.wait('bc/hub', '--for=condition=Available');
@@ -30,7 +30,7 @@ test('one helm install and one object are a cluster that is ready', async () => 
   expect(await hub.field('bc/hub', '.status.conditions[?(@.type=="Degraded")].status')).toBe('False');
 });
 
-test('agents in and outside of its network work through the Service, with the token that was made', async () => {
+test('agents inside and outside Kubernetes work through the Service, with the generated token', async () => {
   await hub.open();
   const { address, token } = hub;
   await using worker = await connect({ address, token, agent: 'outside' });
@@ -45,7 +45,7 @@ test('agents in and outside of its network work through the Service, with the to
   });
 });
 
-test('policies that are in force let brokers and NATS do their work, and nothing else', async () => {
+test('enforced network policies allow the traffic that brokers and NATS need, and no other', async () => {
   const broker = ['--namespace', 'agents', 'hub-default-0'];
   const stranger = ['--namespace', OPERATOR, 'deployment/agenthub-operator'];
   const forbidden = async (): Promise<boolean[]> => [
@@ -56,7 +56,7 @@ test('policies that are in force let brokers and NATS do their work, and nothing
   await using _ = await hub.enforcePolicies();
   expect(await forbidden()).toEqual([false, false]);
   await hub.underLoad(async () => {
-    // All connect anew.
+    // Forces new connections.
     await hub.kill('hub-nats-0');
     await hub.wait('pod/hub-nats-0', '--for=jsonpath={.status.containerStatuses[0].restartCount}=1');
     await hub.wait('pod/hub-nats-0', '--for=condition=Ready');
@@ -64,7 +64,7 @@ test('policies that are in force let brokers and NATS do their work, and nothing
   }, CRASH);
 });
 
-test('brokers go and come under load, as kubectl scale says', async () => {
+test('kubectl scale removes and adds brokers under load', async () => {
   await hub.underLoad(async () => {
     await hub.scale(2);
     await hub.settled(2);
@@ -73,7 +73,7 @@ test('brokers go and come under load, as kubectl scale says', async () => {
   });
 });
 
-test('a pod that is deleted under load gives up what it has first', async () => {
+test('a pod that is deleted under load drains first', async () => {
   await hub.underLoad(async () => {
     await hub.replace('hub-default-1');
     await hub.settled(3);
@@ -89,30 +89,30 @@ test('a broker that is killed under load loses nothing', async () => {
   }, CRASH);
 });
 
-test('a changed configuration reaches one broker after the other under load', async () => {
+test('a configuration change rolls out one broker at a time under load', async () => {
   await hub.underLoad(() => hub.roll({ config: { limits: { batchTasks: 5000 } } }));
 });
 
-test('another image reaches one broker after the other under load', async () => {
+test('an image change rolls out one broker at a time under load', async () => {
   await hub.underLoad(() => hub.roll({ image: NEXT_IMAGE }));
   expect(await hub.field('pods', '.items[*].spec.containers[*].image')).not.toContain(AGENTHUB_IMAGE);
 });
 
-test('an image that can not be had stops the update under load, and the other brokers go on', async () => {
+test("an image that can't be pulled halts the update under load, and the other brokers keep serving", async () => {
   await hub.underLoad(async () => {
     await hub.change({ image: 'agenthub:nobody-has-this' });
     await hub.wait('bc/hub', '--for=condition=Degraded');
     const reason = await hub.field('bc/hub', '.status.conditions[?(@.type=="Degraded")].reason');
     expect(reason).toMatch(/Err?ImagePull|ImagePullBackOff/);
     expect(await hub.field('statefulset/hub-default', '.status.readyReplicas')).toBe('2');
-    // Without an image the one that is there stays.
+    // Without `spec.image`, the cluster keeps its current image.
     await hub.change({ image: NEXT_IMAGE });
     await hub.wait('bc/hub', '--for=condition=Degraded=False');
     await hub.settled(3);
   });
 });
 
-test('a node that is drained under load gives its brokers up one after the other', async () => {
+test('draining a node under load evicts its brokers one at a time', async () => {
   const node = await hub.field('pod/hub-default-0', '.spec.nodeName');
   await hub.underLoad(async () => {
     const only = ['--pod-selector=agenthub.io/pool=default', '--delete-emptydir-data', '--ignore-daemonsets'];
@@ -125,7 +125,7 @@ test('a node that is drained under load gives its brokers up one after the other
   });
 });
 
-test('NATS that is killed under load comes back with all that it had acknowledged', async () => {
+test('a NATS server that is killed under load recovers all acknowledged tasks', async () => {
   await hub.underLoad(async () => {
     await hub.kill('hub-nats-0');
     await hub.wait('pod/hub-nats-0', '--for=jsonpath={.status.containerStatuses[0].restartCount}=1');
@@ -134,7 +134,7 @@ test('NATS that is killed under load comes back with all that it had acknowledge
   }, CRASH);
 });
 
-test('tasks move to a pool of their own under load, and back when it is taken out', async () => {
+test('tasks move to a new pool under load, and back when the pool is removed', async () => {
   const main = { name: 'default', resources: SMALL };
   const pool = {
     name: 'chaos',
@@ -153,7 +153,7 @@ test('tasks move to a pool of their own under load, and back when it is taken ou
   });
 });
 
-test('brokers become more under load, and fewer when it is over', async () => {
+test('the cluster scales up under load, and down afterwards', async () => {
   const targets = { tasksPerSecond: 10, agents: 0, cpuPercent: 0, memoryPercent: 0 };
   const fast = { stabilizationWindowSeconds: 0, policies: [{ type: 'Pods', value: 2, periodSeconds: 5 }] };
   const autoscaling = { mode: 'Auto', intervalSeconds: 5, targets, scaleUp: fast, scaleDown: fast };
@@ -170,7 +170,7 @@ test('brokers become more under load, and fewer when it is over', async () => {
   await hub.settled(3);
 });
 
-test('an operator that is killed in the middle of a scale-down is replaced when its lease has run out', async () => {
+test('an operator that is killed during a scale-down is replaced when its lease expires', async () => {
   const leader = (): Promise<string> => {
     const lease = ['get', 'lease/agenthub-operator', '--output', 'jsonpath={.spec.holderIdentity}'];
     return cluster.kubectl('--namespace', 'default', ...lease);
@@ -185,7 +185,7 @@ test('an operator that is killed in the middle of a scale-down is replaced when 
   expect(await leader()).not.toBe(killed);
 });
 
-test('what can not work is said, with what to do about it', async () => {
+test("a cluster that can't start reports the cause and the remedy", async () => {
   const wrong = (name: string, spec: object): string =>
     JSON.stringify({
       apiVersion: 'agenthub.io/v1alpha1',
@@ -218,7 +218,7 @@ test('what can not work is said, with what to do about it', async () => {
   await until(async () => !(await hub.kubectl('get', 'pods', '--output', 'name')).includes('/un'));
 });
 
-test('tasks outlive their cluster if it is told to leave its volumes, for the next one of its name', async () => {
+test('a recreated cluster finds its tasks on retained volumes', async () => {
   const volume = (onDelete: string) => ({ nats: { managed: { volume: { onDelete } } } });
   await hub.change(volume('Retain'));
   await until(async () => (await hub.field('pvc', '.items[*].metadata.ownerReferences')) === '');
@@ -240,7 +240,7 @@ test('tasks outlive their cluster if it is told to leave its volumes, for the ne
   expect(await found).toBe('still here');
 });
 
-test('a release may bring a cluster of its own, and its test passes', async () => {
+test('a release can include a cluster, and its Helm test passes', async () => {
   const { nats, durability, autoscaling, pools } = (parse(HUB) as { spec: Record<string, object> }).spec;
   await install(cluster, { verb: 'upgrade', spec: { nats, durability, autoscaling, pools, replicas: 1 } });
   await cluster.kubectl(
@@ -250,7 +250,7 @@ test('a release may bring a cluster of its own, and its test passes', async () =
   expect(said).toMatch(/Phase:\s+Succeeded/);
 });
 
-test('uninstalling hangs nowhere and leaves nothing', async () => {
+test('uninstalling completes, and leaves nothing behind', async () => {
   await hub.kubectl('delete', 'bc/hub', PATIENCE);
   const kinds = 'all,configmaps,secrets,serviceaccounts,pvc,pdb,networkpolicies';
   const mine = ['--selector', 'agenthub.io/cluster=hub', '--output', 'name'];
@@ -265,7 +265,7 @@ test('uninstalling hangs nowhere and leaves nothing', async () => {
     '170s',
   ]);
   await cluster.kubectl('delete', 'crd', 'brokerclusters.agenthub.io', PATIENCE);
-  // A namespace whose pods are ending is looked at again only when half of their time is over.
+  // Kubernetes rechecks a namespace with terminating pods only after half of their grace period.
   await until(
     async () => (await cluster.kubectl('--namespace', OPERATOR, 'get', 'pods', '--output=name')) === '',
   );

@@ -8,7 +8,7 @@ import { Authority } from '../support/authority.ts';
 import { KubeCluster } from '../support/kube.ts';
 import { install, KubeHub, SMALL } from '../support/kube-hub.ts';
 
-/** What is meant for production, but for a smaller appetite. */
+/** A production configuration with smaller resources. */
 const HUB = `
 apiVersion: agenthub.io/v1alpha1
 kind: BrokerCluster
@@ -33,7 +33,7 @@ const CERTIFICATES = {
   'hub-tls': 'DNS:hub,DNS:hub.agents.svc,DNS:*.hub-brokers.agents.svc',
   'hub-nats-tls': 'DNS:*.hub-nats-peers.agents.svc',
 };
-/** A part of the definition that no chart was ever without. */
+/** A field that the simulated older chart lacks. */
 const NEW_FIELD = '.spec.versions[0].schema.openAPIV3Schema.properties.spec.properties.drain.type';
 
 let cluster: KubeCluster;
@@ -54,14 +54,14 @@ afterAll(async () => {
   rmSync(former, { recursive: true, force: true });
 });
 
-/** The chart as one of before may have been: its definition knows nothing of `spec.drain`. */
+/** Simulates an older chart, whose CRD lacks `spec.drain`. */
 function formerChart(): string {
   const chart = mkdtempSync(join(tmpdir(), 'agenthub-chart-'));
   cpSync('charts/agenthub', chart, { recursive: true });
   const change = (file: string, by: (document: never) => void): void => {
     const document: unknown = parse(readFileSync(join(chart, file), 'utf8'));
     by(document as never);
-    // Helm takes JSON for what it is, and reads YAML as an older version of it than others.
+    // Written as JSON, because Helm parses YAML by an older YAML version.
     writeFileSync(join(chart, file), JSON.stringify(document));
   };
   change('Chart.yaml', (about: { version: string }) => (about.version = '0.0.9'));
@@ -89,9 +89,9 @@ interface Definition {
 const known = (): Promise<string> =>
   cluster.kubectl(...['get', 'crd', 'brokerclusters.agenthub.io', '--output', `jsonpath={${NEW_FIELD}}`]);
 
-test('a cluster with three NATS servers is ready, all of it encrypted', async () => {
+test('a cluster with three NATS servers and TLS everywhere becomes ready', async () => {
   former = formerChart();
-  // The operator of that chart would have had that definition itself.
+  // The older chart's operator would not have upgraded the CRD.
   await install(cluster, { chart: former, set: ',operator.manageDefinition=false' });
   for (const [name, names] of Object.entries(CERTIFICATES)) {
     const { cert, key } = authority.issue(name, { names });
@@ -111,7 +111,7 @@ test('a cluster with three NATS servers is ready, all of it encrypted', async ()
   expect(await hub.field('bc/hub', '.status.natsReady')).toBe('3/3');
 });
 
-test('agents come through the Service if they trust the authority, and in no other way', async () => {
+test('agents connect through the Service only if they trust the CA', async () => {
   await hub.open();
   const { address, token } = hub;
   hub.tls = { ca: authority.cert, serverName: 'hub.agents.svc' };
@@ -134,7 +134,7 @@ test('agents come through the Service if they trust the authority, and in no oth
   }
 });
 
-test("the chart's own test trusts the authority that is in the Secret", async () => {
+test('the Helm test trusts the CA in the Secret', async () => {
   const pod = await cluster.exec('helm', [
     ...['template', 'hub', 'charts/agenthub', '--namespace', 'agents', '--set', 'image.tag=dev'],
     ...['--show-only', 'templates/tests/task.yaml', '--set', 'cluster.spec.tls.secretName=hub-tls'],
@@ -144,7 +144,7 @@ test("the chart's own test trusts the authority that is in the Secret", async ()
   await hub.kubectl('delete', 'pod/hub-test');
 });
 
-test('a newer chart brings the definition up to date under load, and restarts no broker', async () => {
+test('a chart upgrade updates the CRD under load, and restarts no broker', async () => {
   expect(await known()).toBe('');
   const before = await hub.pods();
   await hub.underLoad(async () => {
@@ -165,7 +165,7 @@ test('each of three NATS servers is deleted under load, and nothing is lost', as
   });
 });
 
-test('brokers that are encrypted go and come under load', async () => {
+test('brokers with TLS are removed and added under load', async () => {
   await hub.underLoad(async () => {
     await hub.scale(2);
     await hub.settled(2);

@@ -6,7 +6,7 @@ import { KubeCluster } from '../support/kube.ts';
 import { HUB, install, KubeHub } from '../support/kube-hub.ts';
 
 const TASKS = 1000;
-/** What the handbook says to type, in order. */
+/** The section of the manual whose commands this test runs. */
 const HANDBOOK = /## From one NATS server to three\n([\s\S]*?)\n## /.exec(
   readFileSync('docs/kubernetes.md', 'utf8'),
 )![1]!;
@@ -30,7 +30,7 @@ function withServers(name: string, servers: number): string {
     .replace('durability: { replicas: 1 }', `replicas: 1\n  durability: { replicas: ${servers} }`);
 }
 
-test('the tasks of a cluster with one NATS server move to one with three, as the handbook says', async () => {
+test('the documented commands migrate tasks from one NATS server to three', async () => {
   await install(cluster);
   await hub.apply(`${withServers('hub', 1)}---${withServers('hub3', 3)}`);
   await hub.wait('bc/hub', 'bc/hub3', '--for=condition=Ready');

@@ -51,7 +51,7 @@ test('a broker in a pod works for clients that come through its Service', async 
   expect({ executor: result.executor, text: result.text() }).toEqual({ executor: 'worker', text: 'hello' });
 });
 
-test('a node is given up when it is cut off or without power, and comes back', async () => {
+test('a node becomes unavailable after a partition or power loss, and recovers', async () => {
   const becomes = (status: string): Promise<string> =>
     cluster.kubectl('wait', `--for=condition=Ready=${status}`, '--timeout=60s', 'node/node2');
   const node = cluster.node(2);

@@ -33,8 +33,8 @@ interface Table {
 }
 
 /**
- * A real Kubernetes API server with its etcd, on loopback, but without nodes and controllers: nothing makes pods of
- * workloads, and nothing collects garbage.
+ * A real Kubernetes API server with its etcd, on loopback, without nodes and controllers: no pods are created for
+ * workloads, and there is no garbage collection.
  */
 export class KubeApiServer {
   /** `https://127.0.0.1:…`, with the certificate of certificate.ts. */
@@ -134,7 +134,7 @@ export class KubeApiServer {
     return (await json(response)) as Table;
   }
 
-  /** Kills the API server, as in a crash. Its etcd goes on. */
+  /** Kills the API server, as in a crash. Its etcd keeps running. */
   async kill(): Promise<void> {
     await end(this.#server);
     this.#server = undefined;
@@ -158,7 +158,7 @@ export class KubeApiServer {
       '--service-account-issuer=https://kubernetes.default.svc',
       `--service-account-key-file=${at('tls.crt')}`,
       `--service-account-signing-key-file=${at('tls.key')}`,
-      // There is no controller that creates service accounts, which this plugin would ask of pods.
+      // This plugin requires service accounts for pods, and no controller creates them.
       '--disable-admission-plugins=ServiceAccount',
       '--allow-privileged=true',
       '--profiling=false',

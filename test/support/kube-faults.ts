@@ -6,20 +6,20 @@ import type { AddressInfo } from 'node:net';
 import { CERTIFICATE } from './certificate.ts';
 import { SeededRandom } from './random.ts';
 
-/** What may go wrong with a request. */
+/** A fault to inject into a request. */
 export type Fault =
-  /** The API server is never asked; the proxy answers with this status. */
+  /** The proxy responds with this status, without forwarding the request. */
   | { readonly kind: 'refuse'; readonly status: number; readonly retryAfter?: number }
   /** The connection is reset, before or (`done`) after the API server has handled the request. */
   | { readonly kind: 'reset'; readonly done: boolean }
   | { readonly kind: 'delay'; readonly ms: number }
-  /** A read gets the oldest answer that is remembered for it. */
+  /** A read gets the oldest response that the proxy has stored for its URL. */
   | { readonly kind: 'stale' }
   /** A watch is cut after this many lines. */
   | { readonly kind: 'cut'; readonly after: number }
   /** A watch stays open, but falls silent after this many lines. */
   | { readonly kind: 'silence'; readonly after: number }
-  /** A watch is told, after this many lines, that its resource version is too old. */
+  /** A watch gets a 410 Expired event after this many lines. */
   | { readonly kind: 'expire'; readonly after: number };
 
 /** A request, as the proxy sees it. */
@@ -28,11 +28,11 @@ export interface Seen {
   readonly path: string;
   readonly query: URLSearchParams;
   readonly watch: boolean;
-  /** Whether it changes something. */
+  /** Whether the request is a write. */
   readonly write: boolean;
 }
 
-/** Decides what goes wrong with a request, if anything. */
+/** Chooses the fault for a request, if any. */
 export type Plan = (request: Seen) => Fault | undefined;
 
 const REASONS: Readonly<Record<number, string>> = {
@@ -47,9 +47,9 @@ const REASONS: Readonly<Record<number, string>> = {
 const REMEMBERED = 8;
 const NEWLINE = 0x0a;
 
-/** An HTTP proxy that makes requests to an API server fail in every way that they can. */
+/** An HTTP proxy that injects faults into requests to an API server. */
 export class KubeFaults {
-  /** With plain HTTP. */
+  /** The proxy's plain HTTP address. */
   readonly url: string;
   /** All requests in order, including refused ones. */
   readonly seen: Seen[] = [];
@@ -87,7 +87,7 @@ export class KubeFaults {
     for (const response of this.#watches) response.destroy();
   }
 
-  /** Number of requests so far that change something. */
+  /** Number of write requests so far. */
   get writes(): number {
     return this.seen.filter(({ write }) => write).length;
   }
@@ -121,7 +121,7 @@ export class KubeFaults {
       }
     }
     if (watch) {
-      // From here on, not from its answer on: otherwise a watch on its way would outlive a cut.
+      // Registered before the response, so that a watch that is still opening is cut too.
       this.#watches.add(response);
       response.on('close', () => this.#watches.delete(response));
     }

@@ -11,7 +11,7 @@ import { SeededRandom } from './random.ts';
 
 /** The namespace of the operator. */
 export const OPERATOR = 'operator';
-/** How long kubectl waits for anything that a person would wait for. */
+/** Timeout of all `kubectl` waits. */
 export const PATIENCE = '--timeout=280s';
 /** Resources of brokers and NATS servers: less than the defaults. */
 export const SMALL = { requests: { cpu: '200m', memory: '128Mi' }, limits: { memory: '512Mi' } };
@@ -37,18 +37,18 @@ spec:
 
 const NAMESPACE = 'agents';
 const CREWS = 2;
-/** Prefix of the mailboxes that all crews work on. */
+/** Prefix of the mailboxes that all worker groups consume. */
 const SHARED = 'type:chaos';
-/** Number of tasks that must get through before and after whatever happens under load. */
+/** Number of tasks that must complete before and after the disruption under load. */
 const FLOW = 300;
 
 /**
- * For {@link KubeHub.underLoad}, if a broker or all of NATS dies without warning. Shards then get new owners, and
- * workers may get again what they had not settled.
+ * Option of {@link KubeHub.underLoad} for a crash of a broker or all of NATS. Shards then get new owners, and unsettled
+ * tasks may be redelivered.
  */
 export const CRASH = { crash: true };
 
-/** How an installation differs from the usual one. */
+/** Options of {@link install}. */
 export interface Installed {
   readonly chart?: string;
   readonly verb?: 'install' | 'upgrade';
@@ -77,12 +77,12 @@ interface Pod {
   readonly status: { readonly containerStatuses?: readonly { readonly started?: boolean }[] };
 }
 
-/** The BrokerCluster `hub`, as people with kubectl and agents with a token see it. */
+/** The BrokerCluster `hub`, accessed with kubectl and with an agent's token. */
 export class KubeHub {
   /** Where agents on this machine reach its Service. Set by {@link open}. */
   address = '';
   token = '';
-  /** How agents check its certificate, if it has one. */
+  /** TLS options for agents, if the cluster has a certificate. */
   tls: TlsOptions | undefined;
   private readonly cluster: KubeCluster;
   private readonly random = new SeededRandom(Number(process.env['SEED'] ?? 7));
@@ -109,13 +109,13 @@ export class KubeHub {
     await this.cluster.apply(documents, NAMESPACE);
   }
 
-  /** Finds out how agents reach it, and the token that was generated for them. */
+  /** Looks up the cluster's address and its generated agent token. */
   async open(): Promise<void> {
     this.address = `127.0.0.1:${await this.cluster.forward('hub', 50_051, NAMESPACE)}`;
     this.token = Buffer.from(await this.field('secret/hub-agent-token', '.data.token'), 'base64').toString();
   }
 
-  /** Like `kubectl wait`. If that fails, the error shows everything that a person would look at. */
+  /** Like `kubectl wait`. On failure, the error includes diagnostics. */
   async wait(...args: string[]): Promise<void> {
     try {
       await this.kubectl('wait', PATIENCE, ...args);
@@ -124,7 +124,7 @@ export class KubeHub {
     }
   }
 
-  /** An error message, followed by everything that a person would look at. */
+  /** Appends diagnostics of the cluster to an error message. */
   private async looksLike(wrong: string): Promise<string> {
     const told = await Promise.allSettled([
       this.kubectl('describe', 'brokerclusters'),
@@ -238,8 +238,8 @@ export class KubeHub {
   }
 
   /**
-   * Checks that, whatever happens meanwhile, every acknowledged task is done, its result arrives, and it is not
-   * delivered after that. No task is delivered twice, unless its worker has failed, or there was a crash.
+   * Runs an action under load, and checks that every acknowledged task completes, its result arrives, and it is not
+   * delivered afterwards. No task is delivered twice, unless its worker has failed, or there was a crash.
    */
   async underLoad(happens: () => Promise<void>, { crash } = { crash: false }): Promise<void> {
     const ledger = new Ledger((lane) => !lane.startsWith(SHARED));

@@ -16,7 +16,7 @@ function type<T extends KubeObject>(apiVersion: string, kind: string, plural: st
   return { apiVersion, kind, plural, namespaced: true };
 }
 
-/** The kinds, with their names in URLs. */
+/** Resource types. */
 export const STATEFUL_SET = type('apps/v1', 'StatefulSet', 'statefulsets');
 export const CONFIG_MAP = type<ConfigMap>('v1', 'ConfigMap', 'configmaps');
 export const POD = type('v1', 'Pod', 'pods');

@@ -14,7 +14,7 @@ const IMAGES = join(import.meta.dirname, 'kube/images.ts');
 const RUNS = join(import.meta.dirname, '../../.tools/kube/run');
 const API_SERVER: Target = { host: '10.99.0.1', port: 6443 };
 
-/** How a cluster differs from the usual one. */
+/** Options of a {@link KubeCluster}. */
 export interface KubeOptions {
   /** From 1 to 9. The first node also runs the control plane, and can't fail. Default: 1. */
   readonly nodes?: number;
@@ -28,8 +28,8 @@ export interface ExecOptions {
 let started = 0;
 
 /**
- * A real Kubernetes of its own; see `make kube-up`. It has the images {@link AGENTHUB_IMAGE} and {@link NATS_IMAGE},
- * built from the current code. It ends with this process at the latest.
+ * A real, private Kubernetes cluster; see `make kube-up`. It has the images {@link AGENTHUB_IMAGE} and {@link
+ * NATS_IMAGE}, built from the current code. It stops at the latest when this process exits.
  */
 export class KubeCluster {
   /** An administrator's kubeconfig, for clients in this process. */
@@ -74,7 +74,7 @@ export class KubeCluster {
     return run(['exec', this.name, command, ...args], stdin);
   }
 
-  /** Starts a command there that keeps running, with its output on the child's streams. */
+  /** Starts a long-running command in the cluster, with its output on the child's streams. */
   spawn(command: string, args: readonly string[]): ChildProcess {
     return spawn(SCRIPT, ['exec', this.name, command, ...args], { stdio: 'pipe' });
   }
@@ -119,7 +119,7 @@ export class KubeCluster {
     return local;
   }
 
-  /** Ends the cluster, and removes everything of it. */
+  /** Stops the cluster, and removes its files. */
   async down(): Promise<void> {
     const ended = [once(this.runner, 'exit'), once(this.forwarder, 'exit')];
     this.forwarder.disconnect();
@@ -148,7 +148,7 @@ class KubeNode {
     return this.tell('on');
   }
 
-  /** Pulls the network cable: everything on the node goes on, but alone. */
+  /** Partitions the node from the network. Its processes keep running. */
   cut(): Promise<string> {
     return this.tell('cut');
   }
@@ -178,7 +178,7 @@ function run(args: readonly string[], stdin = ''): Promise<string> {
   });
 }
 
-/** Resolves when the cluster says that it is ready. If it ends before that, rejects with what it has said. */
+/** Resolves when the cluster reports that it is ready. Rejects with its output if it exits first. */
 function readiness(runner: ChildProcess, log: string): Promise<void> {
   let said = '';
   return new Promise((resolve, reject) => {

@@ -24,7 +24,7 @@ export interface ScriptedWatch {
   closed: boolean;
 }
 
-/** An API server that is played by the test. */
+/** A fake API server whose responses the test scripts. */
 export class ScriptedKube implements Kube {
   /** Unanswered calls, oldest first. */
   readonly calls: Call[] = [];
@@ -99,7 +99,7 @@ export class ScriptedKube implements Kube {
   }
 }
 
-/** Lets everything happen that waits only for promises. */
+/** Runs all pending promise callbacks. */
 export async function turn(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
@@ -113,7 +113,7 @@ export function configMap(name: string, resourceVersion: string, more: object = 
   };
 }
 
-/** The kind of a ConfigMap, with its name in URLs. */
+/** The ConfigMap resource type. */
 export const CONFIG_MAP: KubeType = {
   apiVersion: 'v1',
   kind: 'ConfigMap',

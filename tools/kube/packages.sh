@@ -11,7 +11,7 @@ done
 ((${#missing[@]} > 0)) || exit 0
 
 command -v apt-get >/dev/null || {
-  echo "A Kubernetes for tests needs these packages of Debian, or what they hold: ${missing[*]}" >&2
+  echo "A Kubernetes for tests needs these Debian packages, or their equivalents: ${missing[*]}" >&2
   exit 1
 }
 [[ $(id -u) == 0 ]] || {

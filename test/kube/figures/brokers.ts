@@ -8,7 +8,7 @@ import { HUB, install, KubeHub, OPERATOR, PATIENCE } from '../../support/kube-hu
 import { quantile } from '../../bench/figures.ts';
 
 const SHARDS = 16;
-/** Each shard gets a task this often, in milliseconds: pauses are no finer. */
+/** Interval between the tasks of each shard, and so the resolution of measured pauses. */
 const EVERY_MS = 25;
 const ROUNDS = 4;
 const SESSIONS = 10;
@@ -16,7 +16,7 @@ const AGENTS_EACH = 1000;
 const QUEUED = 100_000;
 const BATCH = 1000;
 
-/** How long it takes until a broker serves, is empty, is gone; and how long agents wait meanwhile. */
+/** Measures how long adding, draining and removing a broker take, and how long agents wait meanwhile. */
 export async function brokers(): Promise<string[]> {
   const rows = ['| what | measured |', '| --- | --- |'];
   const say = (what: string, seconds: readonly number[]): void => {
@@ -87,7 +87,7 @@ export async function brokers(): Promise<string[]> {
   return rows;
 }
 
-/** Seconds. */
+/** Returns the duration of `what`, in seconds. */
 async function took(what: () => Promise<unknown>): Promise<number> {
   const begun = performance.now();
   await what();
@@ -108,7 +108,7 @@ interface Moves {
   readonly pauses: number[];
 }
 
-/** Brokers go and come while a task goes to each shard all the time. */
+/** Removes and adds brokers while every shard gets a steady flow of tasks. */
 async function moves(hub: KubeHub): Promise<Moves> {
   const { address, token } = hub;
   const [asker, worker] = await Promise.all(
@@ -197,7 +197,7 @@ async function crowd({ address, token }: KubeHub): Promise<Hub[]> {
   );
 }
 
-/** Tasks that nobody works on. */
+/** Publishes a backlog that no worker consumes. */
 async function queue(hub: Hub): Promise<void> {
   for (let sent = 0; sent < QUEUED; sent += BATCH) {
     const tasks = Array.from({ length: BATCH }, (_, at) => ({

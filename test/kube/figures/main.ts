@@ -1,4 +1,4 @@
-/** What Kubernetes and the operator take, for the document: `make kube-figures`, or some of it: ONLY=operator. */
+/** Measures the figures of docs/kubernetes.md: `make kube-figures`, optionally with ONLY=operator or ONLY=brokers. */
 import { brokers } from './brokers.ts';
 import { operatorCost } from './operator-cost.ts';
 

@@ -23,12 +23,12 @@ const WARM_MS = 90_000;
 const MEASURED_MS = 120_000;
 const HOUR_MS = 3_600_000;
 const TICKS_PER_SECOND = 100;
-/** Pods of the first cluster have addresses 127.1.…, which this machine answers by itself. */
+/** Pods of the first cluster have the loopback addresses 127.1.…. */
 const FIRST_NETWORK = 1;
 
 /**
- * What the operator's process costs while nothing happens, by the number of BrokerClusters with the defaults (three
- * brokers, three NATS servers, autoscaling): a real API server without nodes, brokers that only tell their load.
+ * Measures the idle operator's resource use by the number of default BrokerClusters (three brokers, three NATS servers,
+ * autoscaling), on a real API server without nodes, with fake brokers that only report their load.
  */
 export async function operatorCost(): Promise<string[]> {
   const rows = [
@@ -109,15 +109,15 @@ async function measured(count: number): Promise<Cost> {
 }
 
 interface Cost {
-  /** Seconds of all threads; per second in the end. */
+  /** CPU time of all threads: seconds in a sample, milliseconds per second in the result. */
   readonly cpu: number;
-  /** MiB that are resident. */
+  /** Resident memory in MiB. */
   readonly memory: number;
   readonly calls: number;
   readonly writes: number;
 }
 
-/** Has pods made until all clusters are ready. */
+/** Steps the fake workloads until all clusters are ready. */
 async function made(kube: KubeClient, networks: ReadonlyMap<string, FakeWorkloads>): Promise<void> {
   for (;;) {
     const { items } = await kube.list(BROKER_CLUSTER, {});
@@ -125,7 +125,7 @@ async function made(kube: KubeClient, networks: ReadonlyMap<string, FakeWorkload
     if (waiting.length === 0) return;
     for (const { metadata } of waiting) {
       const at = Number(metadata.namespace?.split('-').at(-1)) + FIRST_NETWORK;
-      // What the operator does meanwhile may get in the way.
+      // A concurrent write of the operator may cause a conflict.
       await networks
         .get(`127.${at}`)
         ?.step()

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The first process of a cluster's PID namespace. Starts the control plane and the nodes, and says when they are ready.
+# The first process of a cluster's PID namespace. Starts the control plane and the nodes, and reports when they are ready.
 # Ends when its standard input does, and everything else in the namespace with it. Called by kube.sh.
 set -euo pipefail
 
@@ -18,7 +18,7 @@ until_done() {
   local what=$1 deadline=$((SECONDS + 180))
   shift
   until "$@" >/dev/null 2>&1; do
-    ((SECONDS < deadline)) || { echo "waited three minutes in vain: $what" >&2; exit 1; }
+    ((SECONDS < deadline)) || { echo "timed out after three minutes: $what" >&2; exit 1; }
     sleep 0.05
   done
 }
@@ -28,7 +28,7 @@ isolate() {
   # kube-controller-manager creates the volumes in this folder, whose name is fixed.
   mkdir -p "$RUN/volumes" /tmp/hostpath_pv
   mount --bind "$RUN/volumes" /tmp/hostpath_pv
-  # Kubelets insist on these settings, which belong to the whole machine. So show them files with the expected values.
+  # Kubelets require these machine-wide settings, so mount files with the expected values over them.
   mkdir -p "$RUN/sysctl"
   local setting file
   for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
@@ -47,7 +47,7 @@ isolate() {
   echo $((KUBE_NODES * $(nproc) * 1024)) >"/sys/fs/cgroup/cpu/$KUBE_CGROUP/cpu.shares"
 }
 
-# A bridge that connects only the nodes: there is no way out.
+# A bridge that connects only the nodes: there is no route to the outside.
 network() {
   ip link set lo up
   ip link add lan type bridge
@@ -175,7 +175,7 @@ nodes_ready() {
   done
 }
 
-# The starter may end before the cluster is ready.
+# The calling process may exit before the cluster is ready.
 trap exit TERM
 if [[ ! ${KUBE_DETACHED:-} ]]; then { cat >/dev/null; kill $$; } <&0 & fi
 
@@ -197,7 +197,7 @@ volumes
 nodes_ready
 until_done 'pods have a service account' k -n default get serviceaccount default
 touch "$RUN/ready"
-# The starter waits for these words.
+# The calling process waits for this line.
 say "$KUBE_NODES nodes are ready"
 
 sleep infinity &

@@ -1,9 +1,9 @@
 /**
- * The images for test clusters, made of files of this machine, without any registry. Run as a program, this file makes
- * them if their sources have changed; it is also the lock: `flock images.ts node images.ts`.
+ * Builds the images for test clusters from local files, without a registry. Run as a program, it rebuilds the images
+ * whose sources have changed. The file is also the lock: `flock images.ts node images.ts`.
  *
- * `agenthub:dev` is what the Dockerfile describes, except for its base image, its Node, and the types of packages: keep
- * the two in step.
+ * `agenthub:dev` matches the Dockerfile, except for its base image, its Node, and the type declarations of packages:
+ * keep the two in sync.
  */
 import { execFileSync } from 'node:child_process';
 import {
@@ -35,7 +35,7 @@ export const AGENTHUB_IMAGE = 'agenthub:dev';
 /** The same image under another name, for tests of updates. */
 export const NEXT_IMAGE = 'agenthub:next';
 
-/** How its containers start, as in the Dockerfile. */
+/** The container configuration, as in the Dockerfile. */
 export const AGENTHUB_CONFIG = {
   Entrypoint: ['node', 'dist/cli/main.js'],
   Cmd: ['serve'],
@@ -48,7 +48,7 @@ export const AGENTHUB_CONFIG = {
 export const NATS_IMAGE = `nats:${natsVersion()}`;
 
 async function prepareImages(): Promise<void> {
-  // A process that was killed may have left it.
+  // A killed build may have left this folder.
   const stage = join(KUBE, 'stage');
   rmSync(stage, { recursive: true, force: true });
   mkdirSync(stage, { recursive: true });
@@ -117,7 +117,7 @@ function placeApplication(layer: string): void {
   chmodSync(join(layer, 'var/lib/agenthub'), 0o777);
 }
 
-/** What programs expect to find, and a shell for `kubectl exec`. */
+/** The system files that programs expect, and a shell for `kubectl exec`. */
 function base(layer: string): void {
   for (const folder of ['dev', 'etc', 'proc', 'sys', 'tmp', 'usr/bin', 'var'])
     mkdirSync(join(layer, folder), { recursive: true });

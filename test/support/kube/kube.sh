@@ -85,7 +85,7 @@ run() {
   done
   wait $outer || true
   remove_cgroups
-  # Keep the logs for whoever has to find out what went wrong.
+  # Keep the logs for debugging.
   rm -rf "$KUBE_RUN"/node*/containerd "$KUBE_RUN"/{run.pid,etcd,volumes}
   [[ -e $KUBE_RUN/ready ]] || { cat "$KUBE_RUN/log/cluster" >&2; fail "'$NAME' did not start; more is in $KUBE_RUN"; }
 }
@@ -105,7 +105,7 @@ up() {
 }
 
 down() {
-  [[ -e $KUBE_RUN ]] || { echo "'$NAME' is not there."; return; }
+  [[ -e $KUBE_RUN ]] || { echo "'$NAME' does not exist."; return; }
   if alive; then
     local runner
     runner=$(<"$KUBE_RUN/run.pid")

@@ -17,11 +17,11 @@ disks() {
     mkdir -p $folder "$dir/disk$folder"
     mount --bind "$dir/disk$folder" $folder
   done
-  # What a kubelet mounts for a pod has to reach the pod's own namespace.
+  # The kubelet's mounts must propagate to the pods' namespaces.
   mount --make-rshared /
 }
 
-# A cable from here to the bridge of the control plane, which is in the network of process 1.
+# A veth pair to the control plane's bridge, which is in the network namespace of process 1.
 cable() {
   hostname "$name"
   ip link set lo up

@@ -46,7 +46,7 @@ export function policyTable(policies: readonly Policy[], pods: readonly PolicedP
   chain out { ${[known, ...out].join('; ')}; }
   chain into { ${[known, ...into].join('; ')}; }
   chain forward { type filter hook forward priority 0; jump out; jump into; }
-  # What a pod says to its own node is not forwarded.
+  # Traffic from a pod to its own node is not forwarded.
   chain input { type filter hook input priority 0; jump out; }
 }
 `;

@@ -17,7 +17,7 @@ off() {
     { find "/sys/fs/cgroup/pids/$KUBE_CGROUP/node$n" -name cgroup.procs -exec cat {} + | xargs -r kill -KILL; } 2>/dev/null || true
     sleep 0.1
   done
-  # Otherwise the kubelet would look for what ran in them, and start 25 seconds later.
+  # Otherwise the kubelet would search them for old processes, and start 25 seconds later.
   find /sys/fs/cgroup/*/"$KUBE_CGROUP/node$n" -mindepth 1 -depth -type d -exec rmdir {} \; 2>/dev/null || true
 }
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# store.sh STORE ARCHIVE...: makes STORE a containerd folder with these images, unpacked. Nodes start with links to it,
-# because unpacking the images for each node would take most of the time of a start.
+# store.sh STORE ARCHIVE...: creates STORE, a containerd folder with these images unpacked. Nodes start with links to
+# it, because unpacking the images for each node would dominate the startup time.
 set -euo pipefail
 
 if [[ ${KUBE_STORE_INSIDE:-} != 1 ]]; then
