@@ -62,8 +62,6 @@ export class Fuzz {
       '1000',
       '--grpc-handshake-timeout-ms',
       '500ms',
-      '--grpc-penalty-ms',
-      '0',
     ];
     const fuzz = new Fuzz(
       await ServeProcess.start(dir, [...flags, ...limits, '--retention-task-ms', '10s']),

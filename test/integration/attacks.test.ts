@@ -1,5 +1,4 @@
-import { createHash } from 'node:crypto';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { connect as connectTcp } from 'node:net';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -31,10 +30,9 @@ import { part } from '../support/proto.ts';
 import { ServeProcess } from '../support/serve.ts';
 
 const BUFFER_MIB = 32;
-/** What a broker that is attacked may take beside what it needs anyway; without limits it takes gigabytes. */
+/** How much a broker's memory may grow under attack. Without limits it grows by gigabytes. */
 const SPARE_MIB = 256;
 const MIB = 2 ** 20;
-const PING = frame(Frame.ping, 0, 0, Buffer.alloc(8));
 
 const [CONNECT, PUBLISH, LIST, GET] = [
   Broker.method.connect,
@@ -42,8 +40,6 @@ const [CONNECT, PUBLISH, LIST, GET] = [
   Broker.method.listTasks,
   Broker.method.getTask,
 ].map(pathOf) as [string, string, string, string];
-
-const TOKEN = 'honest-0123456789abcdef0123456789abcdef';
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-attacks-'));
 const SETTINGS = {
@@ -53,14 +49,10 @@ const SETTINGS = {
   'grpc-max-connections': '200',
   'grpc-max-connection-bytes': '16MiB',
   'grpc-max-buffer-bytes': `${BUFFER_MIB}MiB`,
-  'grpc-max-resets-per-second': '20',
-  'grpc-max-pings-per-second': '100',
   'http-max-connections': '50',
-  // Attackers and honest clients have one address here.
-  'grpc-penalty-ms': '0',
 };
-/** With the usual patience it takes minutes until a broker has had enough. */
-const IMPATIENT = {
+/** With the default timeouts, the tests of slow clients would take minutes. */
+const SHORT_TIMEOUTS = {
   'grpc-handshake-timeout-ms': '300ms',
   'grpc-request-timeout-ms': '1s',
   'grpc-idle-timeout-ms': '1s',
@@ -95,7 +87,7 @@ beforeEach(async () => {
   before = await memoryMiB();
 });
 
-/** After every attack: the broker lives, honest clients have lost nothing, and memory is what it may be. */
+/** After every attack: the broker runs, the honest clients have lost nothing, and memory is bounded. */
 afterEach(async () => {
   await honest.progress();
   expect(await honest.finish()).toEqual({ published: expect.any(Number), lost: [] });
@@ -129,54 +121,30 @@ async function metric(series: string): Promise<number> {
 }
 
 const memoryMiB = async (): Promise<number> => (await metric('process_resident_memory_bytes')) / MIB;
-const met = (limit: string): Promise<number> => metric(`agenthub_limits_hit_total{limit="${limit}"}`);
-const broken = (): Promise<number> => metric('agenthub_connections_broken_total{reason="protocol"}');
+const limitHits = (limit: string): Promise<number> => metric(`agenthub_limits_hit_total{limit="${limit}"}`);
 
-/** Does something to the broker that counts as having met that limit. */
-async function meets(limit: string, attack: () => Promise<unknown>): Promise<void> {
-  const was = await met(limit);
+/** Runs an attack, and waits until the counter of that limit has risen. */
+async function expectLimitHit(limit: string, attack: () => Promise<unknown>): Promise<void> {
+  const initial = await limitHits(limit);
   await attack();
-  await until(async () => (await met(limit)) > was);
+  await until(async () => (await limitHits(limit)) > initial);
 }
 
-describe('floods of frames', () => {
-  test('of calls that are reset at once (CVE-2023-44487)', async () => {
-    await meets('grpc.maxResetsPerSecond', async () => flood(await attacker(), floods.resetCalls));
-  });
-
-  test('of pings, whose answers are read', async () => {
-    await meets('grpc.maxPingsPerSecond', async () => {
-      const connection = await attacker();
-      for (let sent = 500; !connection.isClosed; sent += 500) {
-        await connection.write(...Array.from({ length: 500 }, () => PING));
-        await until(() => connection.isClosed || connection.frames.get(Frame.ping)! >= sent);
-      }
-    });
-  });
-
+describe('frame floods', () => {
   test.each<[string, Flood]>([
-    ['of pings, faster than can be answered', floods.pings],
-    ['of settings', floods.settings],
-  ])('%s', async (_, make) => {
-    await meets('grpc.maxPingsPerSecond', async () => flood(await attacker(), make));
-  });
-
-  test.each<[string, Flood]>([
-    ['of calls that the broker is made to reset (CVE-2025-8671)', floods.provokedResets],
-    ['of headers that never end (CVE-2024-27983)', floods.endlessHeaders],
-    ['of empty data (CVE-2019-9518)', floods.emptyData],
-    ['of answers to no question', floods.strayAnswers],
-  ])('%s', async (_, make) => {
-    const was = await broken();
+    ['calls that are reset at once (CVE-2023-44487)', floods.resetCalls],
+    ['calls that the broker is made to reset (CVE-2025-8671)', floods.provokedResets],
+    ['calls that are left open', floods.openCalls],
+    ['headers that never end (CVE-2024-27983)', floods.endlessHeaders],
+    ['empty DATA frames (CVE-2019-9518)', floods.emptyData],
+    ['pings', floods.pings],
+    ['SETTINGS frames', floods.settings],
+    ['unsolicited ping acknowledgements', floods.strayAnswers],
+  ])('a flood of %s ends its connection', async (_, make) => {
     await flood(await attacker(), make);
-    await until(async () => (await broken()) > was);
   });
 
-  test('of calls that are left open', async () => {
-    await meets('grpc.maxResetsPerSecond', async () => flood(await attacker(), floods.openCalls));
-  });
-
-  test('of windows and priorities cost a connection no memory', async () => {
+  test('a flood of WINDOW_UPDATE and PRIORITY frames takes no memory', async () => {
     const connection = await attacker();
     await connection.call(1, CONNECT);
     for (let round = 0; round < 50; round++) {
@@ -189,8 +157,8 @@ describe('floods of frames', () => {
   });
 });
 
-describe('bombs', () => {
-  /** The status that the only call of a connection is answered with; 99: it is reset, or the connection ends. */
+describe('oversized input', () => {
+  /** Whether the only call of a connection gets a response, rather than a reset or a disconnect. */
   async function answered(connection: RawConnection): Promise<boolean> {
     await until(
       () => connection.isClosed || connection.frames.has(Frame.headers) || connection.frames.has(Frame.reset),
@@ -198,14 +166,14 @@ describe('bombs', () => {
     return connection.frames.has(Frame.headers);
   }
 
-  test('of headers are refused', async () => {
+  test('oversized headers are refused', async () => {
     for (const fields of [
       [['x-large', 'y'.repeat(100_000)] as const],
       Array.from({ length: 1000 }, (_, index) => [`x-${index}`, 'y'] as const),
     ]) {
       const connection = await attacker();
       const block = headerBlock(callHeaders(PUBLISH, fields));
-      // As large as frames may be.
+      // The maximum frame size.
       const parts = Array.from({ length: Math.ceil(block.length / 16_384) }, (_, index) =>
         block.subarray(index * 16_384, (index + 1) * 16_384),
       );
@@ -217,16 +185,16 @@ describe('bombs', () => {
     }
   });
 
-  test('of headers that are remembered and named again and again are refused', async () => {
+  test('an HPACK bomb is refused', async () => {
     const connection = await attacker();
     const large = Buffer.concat([Buffer.of(0x40), headerBlock([['x-large', 'y'.repeat(3000)]]).subarray(1)]);
-    // The first entry of the table that grows has the index 62 (https://www.rfc-editor.org/rfc/rfc7541#section-2.3.3).
+    // The first entry of the dynamic table has the index 62 (https://www.rfc-editor.org/rfc/rfc7541#section-2.3.3).
     const block = Buffer.concat([headerBlock(callHeaders(PUBLISH)), large, Buffer.alloc(12_000, 0x80 | 62)]);
     await connection.write(frame(Frame.headers, END_HEADERS, 1, block));
     await answered(connection);
   });
 
-  test('that announce more than may come are answered', async () => {
+  test('a message that announces more than the limit is refused with a status', async () => {
     for (const length of [9 * MIB, 0xffffffff]) {
       const connection = await attacker();
       await connection.call(1, PUBLISH);
@@ -235,63 +203,56 @@ describe('bombs', () => {
     }
   });
 
-  test('that would inflate are refused before they do', async () => {
-    const bomb = grpcMessage(gzipSync(Buffer.alloc(64 * MIB)), { compressed: true });
-    for (const path of [PUBLISH, CONNECT]) {
-      const connection = await attacker();
-      await meets('grpc-encoding', () => connection.call(1, path, [['grpc-encoding', 'gzip']]));
-      for (let at = 0; at < bomb.length; at += 16_384)
-        await connection.write(frame(Frame.data, 0, 1, bomb.subarray(at, at + 16_384)));
-      expect(await answered(connection)).toBe(true);
+  test('compressed messages are not inflated beyond the message limit', async () => {
+    const bomb = grpcMessage(gzipSync(Buffer.alloc(15 * MIB)), { compressed: true });
+    const connection = await attacker();
+    for (let stream = 1; stream < 100; stream += 2) {
+      await connection.call(stream, PUBLISH, [['grpc-encoding', 'gzip']]);
+      await connection.write(frame(Frame.data, END_STREAM, stream, bomb));
     }
+    await until(() => (connection.frames.get(Frame.headers) ?? 0) >= 2);
   });
 });
 
-describe('who takes memory', () => {
-  test('with one connection loses it', async () => {
-    await meets('grpc.maxConnectionBytes', async () => {
-      const connection = await attacker();
-      void hoard(connection, 40);
-      await connection.closed;
-    });
+describe('memory exhaustion', () => {
+  test('incomplete requests on one connection are refused', async () => {
+    await expectLimitHit('grpc.maxConnectionBytes', async () => hoard(await attacker(), 40));
   });
 
-  test('with many connections loses the largest of them', async () => {
-    await meets('grpc.maxBufferBytes', async () => {
-      const connections = await Promise.all(Array.from({ length: 60 }, () => attacker()));
-      // In turn, so that the memory does not depend on how much is on its way when it is measured.
+  test('incomplete requests on many connections are refused', async () => {
+    await expectLimitHit('grpc.maxBufferBytes', async () => {
+      const connections = await Promise.all(Array.from({ length: 15 }, () => attacker()));
       for (const connection of connections) await hoard(connection, 3);
-      await Promise.race(connections.map(({ closed }) => closed));
     });
   });
 
-  test('by opening connections finds the door shut, and leaves room for others', async () => {
-    await meets('grpc.maxConnections', async () => {
+  test('connections beyond the limit are refused', async () => {
+    await expectLimitHit('grpc.maxConnections', async () => {
       await Promise.all(Array.from({ length: 400 }, () => attacker()));
     });
   });
 });
 
-describe('names that are made up', () => {
+describe('arbitrary names', () => {
   let hub: Hub;
   beforeEach(async () => {
     hub = await connect({ address: broker.grpc });
   });
   afterEach(() => hub.close());
 
-  test('millions of mailboxes are refused above the limit, by name', async () => {
+  test('mailboxes beyond the limit are refused with the name of the limit', async () => {
     let last: readonly PublishOutcome[] = [];
-    // What is on its way is not counted yet, so a batch may pass the limit.
+    // Tasks in flight are not counted yet, so one batch may exceed the limit.
     for (let batch = 0; batch < 20; batch++) {
       const tasks = Array.from({ length: 500 }, (_, index) => ({ to: `nobody-${batch * 500 + index}` }));
       ({ outcomes: last } = await hub.publishBatch(tasks));
     }
     expect(last.map(({ error }) => error?.limit)).toEqual(last.map(() => 'limits.mailboxes'));
-    expect(await met('limits.mailboxes')).toBeGreaterThan(5_000);
+    expect(await limitHits('limits.mailboxes')).toBeGreaterThan(5_000);
     expect(await metric('agenthub_mailboxes')).toBeLessThan(5_000);
   });
 
-  test('one id for many tasks is one task in each mailbox, and nobody else is in it', async () => {
+  test('reusing and guessing task ids does not affect the tasks of other mailboxes', async () => {
     const tasks = Array.from({ length: 500 }, (_, index) => ({ to: `honest-${index % 5}`, id: 'the-same' }));
     const { outcomes } = await hub.publishBatch(tasks);
     expect(outcomes).toHaveLength(500);
@@ -303,18 +264,18 @@ describe('names that are made up', () => {
   });
 });
 
-describe('who says nothing, or says it slowly,', () => {
+describe('slow clients', () => {
   beforeAll(async () => {
     await broker.end('SIGTERM');
-    await serve({ ...SETTINGS, ...IMPATIENT });
+    await serve({ ...SETTINGS, ...SHORT_TIMEOUTS });
   });
 
-  test('is not waited for: connections that never begin', async () => {
-    await meets('grpc.handshakeTimeoutMs', async () => {
+  test('connections that never complete the handshake are closed', async () => {
+    await expectLimitHit('grpc.handshakeTimeoutMs', async () => {
       const silent = await Promise.all(
         Array.from({ length: 60 }, async (_, index) => {
           const connection = await attacker({ greet: false });
-          // Some begin, and go on with a byte now and then.
+          // Half of them send a part of the preface.
           if (index % 2 === 0) await connection.write(PREFACE.subarray(0, 1 + (index % PREFACE.length)));
           return connection;
         }),
@@ -323,7 +284,7 @@ describe('who says nothing, or says it slowly,', () => {
     });
   });
 
-  test('headers that come by and by, and never end', async () => {
+  test('connections whose headers trickle in and never end are closed', async () => {
     const connections = await Promise.all(Array.from({ length: 20 }, () => attacker()));
     const slow = connections.map(async (connection) => {
       const block = headerBlock(callHeaders(PUBLISH));
@@ -337,25 +298,24 @@ describe('who says nothing, or says it slowly,', () => {
     await Promise.all(slow);
   });
 
-  test('requests that never come, or never completely', async () => {
-    await meets('grpc.requestTimeoutMs', async () => {
+  test('requests that are missing or incomplete are reset', async () => {
+    await expectLimitHit('grpc.requestTimeoutMs', async () => {
       const connection = await attacker();
       await connection.call(1, PUBLISH);
       await connection.call(3, CONNECT);
       await connection.call(5, PUBLISH);
       await connection.write(frame(Frame.data, 0, 5, grpcMessage(Buffer.alloc(10), { length: 1000 })));
-      // Refused at once, and left open.
       await connection.call(7, CONNECT, [['grpc-encoding', 'gzip']]);
       await until(() => connection.frames.get(Frame.reset) === 4);
     });
   });
 
-  test('connections without calls', async () => {
+  test('idle connections are closed', async () => {
     const connections = await Promise.all(Array.from({ length: 20 }, () => attacker()));
     await Promise.all(connections.map(({ closed }) => closed));
   });
 
-  test('HTTP requests that never end', async () => {
+  test('HTTP requests that never end are closed', async () => {
     const to = Number(broker.http.split(':').at(-1));
     const ended = Array.from({ length: 20 }, async (_, index) => {
       const socket = await tcp(to);
@@ -365,17 +325,17 @@ describe('who says nothing, or says it slowly,', () => {
     await Promise.all(ended);
   });
 
-  test('answers that are asked for, and not read', async () => {
+  test('responses that are not read are reset', async () => {
     const hub: Hub = await connect({ address: broker.grpc });
     const payload = Buffer.alloc(100_000);
     await Promise.all(
       Array.from({ length: 10 }, (_, index) => hub.publish({ to: 'big', id: `big-${index}`, payload })),
     );
     await hub.close();
-    await meets('grpc.requestTimeoutMs', async () => {
+    await expectLimitHit('grpc.requestTimeoutMs', async () => {
       const connection = await RawConnection.open(port, { greet: false });
       raw.push(connection);
-      // No window: nothing of an answer may be sent.
+      // A window of 0 blocks all responses.
       await connection.write(PREFACE, frame(Frame.settings, 0, 0, settings([[4, 0]])));
       for (let call = 0; call < 200; call++) {
         const stream = 2 * call + 1;
@@ -384,55 +344,5 @@ describe('who says nothing, or says it slowly,', () => {
         await connection.write(frame(Frame.data, END_STREAM, stream, grpcMessage(request)));
       }
     });
-  });
-});
-
-describe('who comes back after a flood', () => {
-  beforeAll(async () => {
-    await broker.end('SIGTERM');
-    await serve({ ...SETTINGS, 'grpc-penalty-ms': '100ms', 'grpc-handshake-timeout-ms': '1s' });
-  });
-
-  test('is not who ended a connection as clients in Go do, with a frame that names a call', async () => {
-    const was = [await broken(), await met('grpc.penaltyMs')];
-    const connection = await attacker();
-    await connection.write(frame(Frame.goaway, 0, 0, Buffer.concat([uint32(1), uint32(0)])));
-    await connection.closed;
-    const next = await Promise.all(Array.from({ length: 30 }, () => attacker()));
-    await until(() => next.every(({ frames }) => frames.has(Frame.settings)));
-    expect([await broken(), await met('grpc.penaltyMs')]).toEqual(was);
-  });
-
-  test('waits for his turn, however much he says meanwhile, or is refused', async () => {
-    await meets('grpc.penaltyMs', async () => {
-      await flood(await attacker(), floods.emptyData);
-      const connections = await Promise.all(Array.from({ length: 30 }, () => attacker()));
-      await Promise.all(connections.map((connection) => flood(connection, floods.emptyData)));
-    });
-    // The next one comes in as soon as there is a place.
-    await (await connect({ address: broker.grpc })).close();
-  });
-});
-
-describe('calls in vain', () => {
-  const calls = async (path: string): Promise<void> => {
-    const connection = await attacker();
-    for (let call = 0; !connection.isClosed; call++) {
-      await connection.call(2 * call + 1, path, [], END_HEADERS | END_STREAM);
-    }
-  };
-
-  test('of what does not exist', () => meets('grpc.maxResetsPerSecond', () => calls('/agenthub/Nothing')));
-
-  test('of strangers', async () => {
-    await honest.finish();
-    await broker.end('SIGTERM');
-    const tokens = join(dir, 'tokens');
-    writeFileSync(tokens, `sha256:${createHash('sha256').update(TOKEN).digest('hex')} honest\n`, {
-      mode: 0o600,
-    });
-    await serve({ ...SETTINGS, 'auth-tokens-file': tokens });
-    honest = await HonestClients.start(broker.grpc, TOKEN);
-    await meets('grpc.maxResetsPerSecond', () => calls(LIST));
   });
 });

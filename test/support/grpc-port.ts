@@ -1,19 +1,18 @@
 import type { GrpcOptions, GrpcParts, Service } from '../../src/transport/grpc/server.ts';
 import { GrpcServer } from '../../src/transport/grpc/server.ts';
 import { silent } from '../../src/std/logger.ts';
-import { systemClock, systemRandom } from '../../src/std/system.ts';
+import { systemClock } from '../../src/std/system.ts';
 
-/** Starts a gRPC port with these services, and limits that no test meets by accident. */
+/** Starts a gRPC port with these services, and limits that no test reaches by accident. */
 export async function grpcPort(
   services: readonly Service[] = [],
   options: Partial<GrpcOptions> = {},
   parts: Partial<GrpcParts> = {},
-): Promise<{ readonly port: number; readonly edge: GrpcServer } & AsyncDisposable> {
-  const edge = new GrpcServer(
+): Promise<{ readonly port: number; readonly server: GrpcServer } & AsyncDisposable> {
+  const server = new GrpcServer(
     services,
     {
       clock: systemClock,
-      random: systemRandom,
       logger: silent,
       counts: { limit() {}, broken() {} },
       ...parts,
@@ -33,12 +32,9 @@ export async function grpcPort(
       maxConnections: 100,
       maxConnectionBytes: 2 ** 26,
       maxBufferBytes: 2 ** 27,
-      maxResetsPerSecond: 1000,
-      maxPingsPerSecond: 1000,
-      penaltyMs: 0,
       ...options,
     },
   );
-  const port = await edge.listen();
-  return { port, edge, [Symbol.asyncDispose]: () => edge.close(100) };
+  const port = await server.listen();
+  return { port, server, [Symbol.asyncDispose]: () => server.close(100) };
 }

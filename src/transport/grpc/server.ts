@@ -1,39 +1,37 @@
-import { lookup } from 'node:dns/promises';
-import type { Server, Socket } from 'node:net';
-import { createServer } from 'node:net';
-import type { Server as TlsServer, TLSSocket } from 'node:tls';
-import { createServer as createTlsServer } from 'node:tls';
-import type { ServiceDefinition } from '@grpc/grpc-js';
-import type { Handler, Method } from './call.ts';
-import { Calls } from './call.ts';
-import { Connection } from '../../grpc/connection.ts';
-import type { GuardCounts, GuardLimits } from '../../grpc/guard.ts';
-import { Guard } from '../../grpc/guard.ts';
-import type { Clock, Random } from '../../std/clock.ts';
+import type { ServerInterceptor, ServerOptions, ServiceDefinition } from '@grpc/grpc-js';
+import {
+  logVerbosity,
+  Server,
+  ServerCredentials,
+  ServerInterceptingCall,
+  setLogVerbosity,
+} from '@grpc/grpc-js';
+import type { Clock, Timer } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
-import { secureContext } from '../tls/certificates.ts';
-import { closeUntrusted } from '../tls/close-untrusted.ts';
-import { statusOf } from '../../obs/internal-errors.ts';
-import { cantListen } from '../listen.ts';
-import type { TlsSource } from '../tls/reloader.ts';
+import { identityMethod } from '../../wire/native/service.ts';
+import type { CallLimits } from './call-limiter.ts';
+import { CallLimiter } from './call-limiter.ts';
+import type { Handler, Method } from './call.ts';
+import { ServerCall } from './call.ts';
+import type { ConnectionLimits } from './connections.ts';
+import { Connections } from './connections.ts';
+import type { GrpcCounters } from './limit-reporter.ts';
+import { LimitReporter } from './limit-reporter.ts';
+import type { ListenerOptions } from './listener.ts';
+import { Listener } from './listener.ts';
+import { widenConnections, widenStreams } from './windows.ts';
 
 /** Settings of the gRPC port. Times in milliseconds, sizes in bytes. */
-export interface GrpcOptions extends GuardLimits {
-  /** The largest message that is accepted. */
-  readonly maxMessageBytes: number;
-  readonly host: string;
+export interface GrpcOptions extends ListenerOptions, ConnectionLimits, CallLimits {
   readonly port: number;
   /** This process's own port, if `port` is shared by several processes. */
   readonly ownPort?: number | undefined;
-  readonly keepaliveMs: number;
-  readonly keepaliveTimeoutMs: number;
   readonly maxConnectionAgeMs: number;
-  /** How long running calls may continue after that. 0 means as long as they need. */
+  /** How long running calls may continue after `maxConnectionAgeMs`. 0: no limit. */
   readonly maxConnectionAgeGraceMs: number;
   readonly maxConcurrentStreams: number;
   /** How long a connection may stay open without calls. */
   readonly idleTimeoutMs: number;
-  readonly tls?: TlsSource | undefined;
 }
 
 /** A service, and a {@link Handler} for each of its methods. */
@@ -45,40 +43,52 @@ export interface Service {
 /** The dependencies of the gRPC port, apart from its services. */
 export interface GrpcParts {
   readonly clock: Clock;
-  readonly random: Random;
   readonly logger: Logger;
-  readonly counts: GuardCounts;
+  readonly counts: GrpcCounters;
 }
 
-/** Connections end up to a tenth earlier or later than at their age, so that their clients don't all come back at once. */
-const AGE_SPREAD = 0.1;
+const MIN_SWEEP_MS = 20;
+const MAX_SWEEP_MS = 1000;
+/** Longer times count as unlimited: with its 10 % jitter, grpc-js would overflow a timer, which then fires at once. */
+const MAX_TIMER_MS = 22 * 24 * 3_600_000;
 
-/** The gRPC port. It serves the given services, and a {@link Guard} limits its connections. */
+/** The gRPC port: a grpc-js server behind a {@link Listener}, with limits on its connections and calls. */
 export class GrpcServer {
-  private readonly options: GrpcOptions;
-  private readonly parts: GrpcParts;
-  private readonly guard: Guard;
-  private readonly calls: Calls;
-  private readonly servers: Server[] = [];
+  readonly #options: GrpcOptions;
+  readonly #clock: Clock;
+  readonly #server: Server;
+  readonly #listener: Listener;
+  readonly #connections: Connections;
+  readonly #limiter: CallLimiter;
+  #sweepTimer: Timer | undefined;
+  #closing = false;
 
-  constructor(services: readonly Service[], parts: GrpcParts, options: GrpcOptions) {
-    const { clock, logger, counts } = parts;
-    this.parts = parts;
-    this.options = options;
-    const guard = new Guard({ limits: options, clock, logger, counts });
-    this.guard = guard;
-    this.calls = new Calls(methodsOf(services), {
+  constructor(services: readonly Service[], { clock, logger, counts }: GrpcParts, options: GrpcOptions) {
+    const reporter = new LimitReporter(clock, logger, counts);
+    this.#options = options;
+    this.#clock = clock;
+    this.#limiter = new CallLimiter(options, clock, reporter);
+    this.#connections = new Connections({
+      limits: options,
       clock,
-      maxMessageBytes: options.maxMessageBytes,
-      requestTimeoutMs: options.requestTimeoutMs,
-      statusOf,
-      limited: ({ connection }, key, what) => guard.met(key, connection.socket.remoteAddress, what),
+      reporter,
+      onStream: (connection, stream, headers) => this.#limiter.onStream(connection, stream, headers),
+    });
+    this.#server = createServer(methodsOf(services), this.#limiter.interceptor, options);
+    widenStreams(this.#server);
+    // The listener terminates TLS. grpc-js still finds the client's certificate on the socket.
+    const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure());
+    widenConnections(this.#server);
+    this.#listener = new Listener(options, reporter, (socket) => {
+      if (this.#closing) return void socket.destroy();
+      this.#connections.add(socket);
+      injector.injectConnection(socket);
     });
   }
 
   /** The number of open connections. */
   get connections(): number {
-    return this.guard.open;
+    return this.#connections.size;
   }
 
   /**
@@ -87,142 +97,79 @@ export class GrpcServer {
    * @throws HubError `conflict` if the address is not available.
    */
   async listen(): Promise<number> {
-    const { port, ownPort } = this.options;
-    this.guard.start();
-    const bound = await this.bind(port);
-    if (ownPort !== undefined) await this.bind(ownPort);
+    const { port, ownPort } = this.#options;
+    this.#connections.start();
+    this.#scheduleSweep();
+    const bound = await this.#listener.listen(port);
+    if (ownPort !== undefined) await this.#listener.listen(ownPort);
     return bound;
   }
 
-  /** Accepts no new calls. Resolves when the running ones have ended, but no later than after `deadlineMs`. */
+  /** Accepts no new calls. Resolves when the running calls have ended, or cancels them after `deadlineMs`. */
   async close(deadlineMs: number): Promise<void> {
-    const { clock } = this.parts;
-    const closed = this.servers.map((server) => new Promise((resolve) => server.close(resolve)));
-    for (const connection of this.guard.connections()) connection.close();
+    this.#closing = true;
+    const closed = this.#listener.close();
+    this.#server.tryShutdown(() => {});
     await new Promise<void>((resolve) => {
-      const force = clock.after(deadlineMs, () => {
-        for (const connection of this.guard.connections()) connection.destroy();
-        // A peer that vanished is not waited for.
-        resolve();
-      });
-      void Promise.all(closed).then(() => {
-        force.cancel();
+      const deadline = this.#clock.after(deadlineMs, resolve);
+      void closed.then(() => {
+        deadline.cancel();
         resolve();
       });
     });
-    this.guard.stop();
+    this.#sweepTimer?.cancel();
+    this.#connections.stop();
   }
 
-  /** Listens on all addresses of the host; `localhost` has two. */
-  private async bind(port: number): Promise<number> {
-    const { host } = this.options;
-    const enter = this.entrance();
-    let bound = port;
-    let unavailable: Error | undefined;
-    try {
-      const addresses =
-        host === '' ? [undefined] : (await lookup(host, { all: true })).map(({ address }) => address);
-      for (const address of new Set(addresses)) {
-        try {
-          bound = await this.open(enter, bound, address);
-        } catch (error) {
-          // A machine without IPv6 may still know an address of it.
-          if ((error as NodeJS.ErrnoException).code !== 'EADDRNOTAVAIL') throw error;
-          unavailable = error as Error;
-        }
-      }
-      if (this.servers.length === 0 && unavailable) throw unavailable;
-      return bound;
-    } catch (error) {
-      throw cantListen(
-        host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`,
-        'grpc.port',
-        error as Error,
-      );
-    }
-  }
-
-  private open(enter: (socket: Socket) => void, port: number, host: string | undefined): Promise<number> {
-    const server = createServer({ pauseOnConnect: true });
-    // Otherwise, while all workers are full, they would pass a connection on to each other instead of refusing it.
-    Object.assign(server, { maxConnections: this.options.maxConnections, dropMaxConnection: true });
-    server.on('drop', (dropped) => {
-      this.guard.met('grpc.maxConnections', dropped?.remoteAddress, 'a connection was refused');
+  #scheduleSweep(): void {
+    const { handshakeTimeoutMs, requestTimeoutMs } = this.#options;
+    const intervalMs = Math.min(MAX_SWEEP_MS, handshakeTimeoutMs / 4, requestTimeoutMs / 4);
+    this.#sweepTimer = this.#clock.after(Math.max(MIN_SWEEP_MS, intervalMs), () => {
+      const now = this.#clock.elapsed();
+      this.#connections.sweep(now);
+      this.#limiter.sweep(now);
+      this.#scheduleSweep();
     });
-    server.on('connection', (socket: Socket) => {
-      // An error that nobody listens for would end the process.
-      socket.on('error', () => {});
-      this.guard.admit(socket, () => enter(socket));
-    });
-    return new Promise((resolve, reject) => {
-      server.once('error', reject);
-      server.listen({ port, host }, () => {
-        server.off('error', reject);
-        this.servers.push(server);
-        const address = server.address();
-        resolve(typeof address === 'object' && address ? address.port : port);
-      });
-    });
-  }
-
-  /** What a connection passes on its way to being served: TLS, if it is configured. */
-  private entrance(): (socket: Socket) => void {
-    const { tls } = this.options;
-    if (!tls) return (socket) => this.serve(socket);
-    const server = this.encrypted(tls);
-    return (socket) => {
-      socket.read(0);
-      server.emit('connection', socket);
-    };
-  }
-
-  private encrypted(tls: TlsSource): TlsServer {
-    const { clientCa } = tls.current;
-    const server = createTlsServer({
-      ...secureContext(tls.current),
-      ALPNProtocols: ['h2'],
-      requestCert: clientCa !== null,
-      rejectUnauthorized: clientCa !== null && tls.clientCertificates === 'require',
-      handshakeTimeout: this.options.handshakeTimeoutMs,
-    });
-    tls.watch((material) => server.setSecureContext(secureContext(material)));
-    closeUntrusted(server, tls);
-    server.on('secureConnection', (socket) => {
-      if (socket.alpnProtocol === 'h2') return this.serve(socket);
-      this.parts.counts.broken('protocol');
-      socket.destroy();
-    });
-    server.on('tlsClientError', (_: Error, socket: TLSSocket & { readonly _parent?: Socket }) => {
-      this.parts.counts.broken('tls');
-      const { authorizationError: why, _parent: plain } = socket;
-      // Node does not tell the client why. Only the socket below still knows its address.
-      if (why)
-        this.guard.tell('tls.clientCaFile', plain?.remoteAddress, `a client certificate is refused: ${why}`);
-    });
-    return server;
-  }
-
-  private serve(socket: Socket): void {
-    const { clock, random } = this.parts;
-    const { maxConnectionAgeMs, maxConnectionAgeGraceMs: maxAgeGraceMs } = this.options;
-    const maxAgeMs = maxConnectionAgeMs * (1 - AGE_SPREAD + 2 * AGE_SPREAD * random.float());
-    this.guard.watch(
-      (keeper) =>
-        new Connection(socket, clock, keeper, (stream, headers) => this.calls.open(stream, headers), {
-          ...this.options,
-          maxAgeMs,
-          maxAgeGraceMs,
-        }),
-    );
-    socket.resume();
   }
 }
 
+function createServer(
+  methods: ReadonlyMap<string, Method>,
+  limit: ServerInterceptor,
+  options: GrpcOptions,
+): Server {
+  // grpc-js prints every malformed header to stderr, with its value, which may be a token.
+  if (process.env['GRPC_VERBOSITY'] === undefined) setLogVerbosity(logVerbosity.NONE);
+  // The last interceptor runs the handler itself; see ServerCall for the reason.
+  const dispatch: ServerInterceptor = ({ path }, call) =>
+    new ServerInterceptingCall(call, { start: () => new ServerCall(call, methods.get(path)!).run() });
+  const server = new Server({ ...channelOptions(options), interceptors: [limit, dispatch] });
+  // ServerCall decodes and encodes the messages, so that a failure gets its own status and is logged.
+  for (const [path, { definition }] of methods)
+    server.addService({ [path]: identityMethod(path, definition) }, {});
+  return server;
+}
+
+function channelOptions(options: GrpcOptions): ServerOptions {
+  const { maxConnectionAgeMs: ageMs, maxConnectionAgeGraceMs: graceMs } = options;
+  return {
+    'grpc.max_receive_message_length': options.maxMessageBytes,
+    'grpc.max_send_message_length': -1,
+    'grpc.max_concurrent_streams': options.maxConcurrentStreams,
+    ...(ageMs <= MAX_TIMER_MS && { 'grpc.max_connection_age_ms': ageMs }),
+    ...(graceMs > 0 && graceMs <= MAX_TIMER_MS && { 'grpc.max_connection_age_grace_ms': graceMs }),
+    'grpc.max_connection_idle_ms': options.idleTimeoutMs,
+    // The channelz service is not offered, and its bookkeeping costs time in every call.
+    'grpc.enable_channelz': 0,
+  };
+}
+
+/** The methods of all services, by path. */
 function methodsOf(services: readonly Service[]): ReadonlyMap<string, Method> {
   const methods = services.flatMap(({ definition, implementation }) =>
     Object.entries(definition).map(([name, method]) => {
       const handler = implementation[name] ?? implementation[method.originalName ?? ''];
-      if (typeof handler !== 'function') throw new Error(`there is no handler for ${method.path}`);
+      if (typeof handler !== 'function') throw new Error(`no handler for ${method.path}`);
       return [method.path, { definition: method, handler: handler as Handler<unknown, unknown> }] as const;
     }),
   );

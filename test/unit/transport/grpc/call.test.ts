@@ -1,125 +1,113 @@
 import { once } from 'node:events';
-import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
-import { connect } from 'node:http2';
+import { constants } from 'node:http2';
+import { status } from '@grpc/grpc-js';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import type { ServerCall } from '../../../../src/transport/grpc/call.ts';
-import { ECHO, EchoPort } from '../../../support/echo-port.ts';
+import { EchoService, outcomeOf } from '../../../support/echo-service.ts';
 import { grpcMessage } from '../../../support/http2.ts';
 import { until } from '../../../support/inbox.ts';
 
-let port: EchoPort;
-let client: ClientHttp2Session;
+const MESSAGE = Buffer.from('a');
+
+let echo: EchoService;
 beforeEach(async () => {
-  port = await EchoPort.open({}, { requestTimeoutMs: 60_000 });
-  client = connect(`http://${port.address}`);
+  echo = await EchoService.start();
 });
-/** After every test: nothing is held. */
-afterEach(async () => {
-  client.destroy();
-  await port.empty();
-  expect(port.held).toBe(0);
-  await port[Symbol.asyncDispose]();
-});
+afterEach(() => echo[Symbol.asyncDispose]());
 
-function request(method: keyof typeof ECHO): ClientHttp2Stream {
-  return client.request({
-    ':method': 'POST',
-    ':path': ECHO[method].path,
-    'content-type': 'application/grpc',
-  });
-}
-
-async function statusOf(stream: ClientHttp2Stream): Promise<unknown> {
-  let status: unknown;
-  stream.on('response', (headers) => (status ??= headers['grpc-status']));
-  stream.on('trailers', (trailers) => (status ??= trailers['grpc-status']));
-  stream.resume();
-  await once(stream, 'close');
-  return status;
-}
-
-test('a request that turns out to be invalid when it is read again leaves nothing behind', async () => {
-  let call: { resume(): void } | undefined;
-  port.handlers.each = (each) => {
-    each.pause();
-    call = each;
-  };
-  const stream = request('each');
-  stream.write(grpcMessage(Buffer.from('a'), { compressed: true }));
-  await until(() => port.held > 4096);
-  const before = port.held;
-  stream.write(grpcMessage(Buffer.from('b')));
-  await until(() => port.held > before);
-  call?.resume();
-  expect(await statusOf(stream)).toBe('3');
-});
-
-test('a request that is held back for a moment ends after its last message', async () => {
-  const read: string[] = [];
-  port.handlers.each = (call) => {
-    call.pause();
+test('a paused request delivers nothing, and after resuming delivers thousands of messages and its end in order', async () => {
+  const received: string[] = [];
+  let paused: ServerCall<Buffer, Buffer> | undefined;
+  echo.handlers.stream = (call) => {
+    paused = call;
     call.on('data', (message) => {
-      read.push(message.toString());
-      call.pause();
-      call.resume();
+      if (received.push(message.toString()) === 1) call.pause();
     });
     call.on('end', () => {
-      read.push('end');
+      received.push('end');
       call.end();
     });
-    setTimeout(() => call.resume(), 50);
   };
-  const stream = request('each');
-  stream.end(Buffer.concat(['a', 'b', 'c'].map((each) => grpcMessage(Buffer.from(each)))));
-  expect(await statusOf(stream)).toBe('0');
-  expect(read).toEqual(['a', 'b', 'c', 'end']);
+  const sent = Array.from({ length: 5000 }, (_, index) => String(index % 10));
+  const stream = echo.open('stream').end(Buffer.concat(sent.map((text) => grpcMessage(Buffer.from(text)))));
+  await until(() => received.length > 0);
+  await echo.roundTrip();
+  expect(received).toEqual(['0']);
+  paused!.resume();
+  expect((await outcomeOf(stream)).status).toBe(status.OK);
+  expect(received).toEqual([...sent, 'end']);
 });
 
-test('an answer that can not be written is the end of its call only', async () => {
-  port.handlers.one = (_call, respond) => void Promise.resolve().then(() => respond(null, null));
-  const stream = request('one');
-  stream.end(grpcMessage(Buffer.from('a')));
-  expect(await statusOf(stream)).toBe('13');
+test('a handler may reuse the bytes of a message that it has written', async () => {
+  echo.handlers.stream = (call) => {
+    const bytes = Buffer.from('a');
+    call.write(bytes);
+    call.write(bytes.fill('b'));
+    call.end();
+  };
+  const { body } = await outcomeOf(echo.open('stream').end());
+  expect(body).toEqual(Buffer.concat([grpcMessage(Buffer.from('a')), grpcMessage(Buffer.from('b'))]));
 });
 
-test('a handler may answer although its client has gone', async () => {
-  let cancelled = false;
-  port.handlers.one = (call, respond) =>
-    void call.on('cancelled', () => {
-      cancelled = true;
-      respond(null, Buffer.from('too late'));
+test('write signals backpressure until the client has read the message', async () => {
+  const seen: unknown[] = [];
+  echo.handlers.stream = (call) => {
+    const accepted = call.write(Buffer.alloc(1_000_000), () => {
+      seen.push(call.writableLength);
+      call.end();
     });
-  const stream = request('one');
-  stream.end(grpcMessage(Buffer.from('a')));
-  await until(() => port.held > 4096);
-  stream.close(8);
-  await until(() => cancelled);
+    seen.push(accepted, call.writableLength);
+  };
+  await outcomeOf(echo.open('stream').end());
+  expect(seen).toEqual([false, 1, 0]);
 });
 
-test('an error with a long text reaches the client, and harms no other call', async () => {
-  port.handlers.one = (_call, respond) => respond({ code: 5, details: 'é'.repeat(100_000) });
-  const stream = request('one');
-  stream.end(grpcMessage(Buffer.from('a')));
-  expect(await statusOf(stream)).toBe('5');
+test.each([0, 2])('a unary call with %d messages is INVALID_ARGUMENT', async (count) => {
+  const body = Buffer.concat(Array.from({ length: count }, () => grpcMessage(MESSAGE)));
+  expect((await outcomeOf(echo.open('unary').end(body))).status).toBe(status.INVALID_ARGUMENT);
 });
 
-test('when a handler throws at the end of a request, the call fails', async () => {
-  port.handlers.each = (call) => {
+test('a response that cannot be serialized fails its call with INTERNAL', async () => {
+  echo.handlers.unary = (_call, respond) => void Promise.resolve().then(() => respond(null, null));
+  expect((await echo.call(MESSAGE)).status).toBe(status.INTERNAL);
+});
+
+test('a listener that throws at the end of a request fails its call with INTERNAL', async () => {
+  echo.handlers.stream = (call) => {
     call.on('end', () => {
-      throw new Error('a fault');
+      throw new Error('a bug');
     });
   };
-  const stream = request('each');
-  stream.end();
-  expect(await statusOf(stream)).toBe('13');
+  expect((await outcomeOf(echo.open('stream').end())).status).toBe(status.INTERNAL);
 });
 
-test('who begins to handle a call later can see that it was refused meanwhile', async () => {
-  const calls: ServerCall<Buffer, Buffer>[] = [];
-  port.handlers.each = (call) => void calls.push(call);
-  const stream = request('each');
-  await until(() => calls.length > 0);
-  calls[0]!.check(Infinity);
-  expect(await statusOf(stream)).toBe('8');
-  expect(calls[0]!.cancelled).toBe(true);
+test('a status with a very long text reaches the client', async () => {
+  echo.handlers.unary = (_call, respond) =>
+    respond({ code: status.NOT_FOUND, details: `a${'😀'.repeat(100_000)}` });
+  expect((await echo.call(MESSAGE)).status).toBe(status.NOT_FOUND);
+});
+
+test('a handler is notified of a cancellation, and may still respond', async () => {
+  const events: string[] = [];
+  echo.handlers.unary = (call, respond) => {
+    call.start();
+    call.on('close', () => events.push('close'));
+    call.on('cancelled', () => {
+      respond(null, MESSAGE);
+      events.push(`cancelled: ${call.cancelled}`);
+    });
+  };
+  const stream = echo.open('unary').end(grpcMessage(MESSAGE));
+  await once(stream, 'response');
+  stream.close(constants.NGHTTP2_CANCEL);
+  await until(() => events.length === 2);
+  expect(events).toEqual(['close', 'cancelled: true']);
+});
+
+test('a call whose deadline passes is cancelled with DEADLINE_EXCEEDED', async () => {
+  let cancelled = false;
+  echo.handlers.stream = (call) => void call.on('cancelled', () => (cancelled = true));
+  const { status: code } = await outcomeOf(echo.open('stream', { 'grpc-timeout': '1m' }));
+  expect(code).toBe(status.DEADLINE_EXCEEDED);
+  await until(() => cancelled);
 });
