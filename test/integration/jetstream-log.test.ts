@@ -6,8 +6,7 @@ import type { JetStreamManager } from 'nats';
 import { connect, nkeys } from 'nats';
 import type { JetStreamLogOptions } from '../../src/log/jetstream/jetstream-log.ts';
 import type { JetStreamLog } from '../../src/log/jetstream/jetstream-log.ts';
-import { tasksSubject } from '../../src/log/jetstream/provision.ts';
-import type { Append, Log, Reading } from '../../src/log/log.ts';
+import type { Append, Log } from '../../src/log/log.ts';
 import { fromNatsError } from '../../src/nats/errors.ts';
 import { NatsMetrics } from '../../src/nats/metrics.ts';
 import type { LogFields } from '../../src/std/logger.ts';
@@ -23,7 +22,7 @@ import type { NatsServerOptions } from '../support/nats-server.ts';
 import { freePort, NatsServer } from '../support/nats-server.ts';
 import { startProxy } from '../support/proxy.ts';
 
-/** What its own types don't say. */
+/** The methods of a key, which the package does not type. */
 interface UserKey {
   getPublicKey(): string;
   getSeed(): Uint8Array;
@@ -38,7 +37,7 @@ afterEach(async () => {
   await Promise.all(servers.splice(0).map((server) => server.remove()));
 });
 
-/** One who may do everything but what these permissions deny. */
+/** A user with these permissions. */
 function users(permissions: string): string {
   return `authorization { users: [{ user: u, password: p, permissions: { ${permissions} } }] }`;
 }
@@ -55,7 +54,7 @@ async function open(server: NatsServer, options: Partial<JetStreamLogOptions> = 
   return log;
 }
 
-/** What NATS itself says, beside the log. */
+/** Queries NATS directly. */
 async function ask<T>(server: NatsServer, question: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
   const nats = await connect({ servers: server.url, user: 'u', pass: 'p' });
   try {
@@ -69,7 +68,7 @@ function pause(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** Tries again while the servers of a cluster have yet to agree. */
+/** Retries while the servers of a cluster elect their leaders. */
 async function patiently<T>(run: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
@@ -81,7 +80,7 @@ async function patiently<T>(run: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Appends as brokers do: what is undecided is tried again with the same id. */
+/** Appends as brokers do: retries with the same id while the outcome is unknown. */
 async function persist(log: Log, shard: number, record: Append): Promise<Outcome> {
   for (;;) {
     const outcome = await append(log, shard, record);
@@ -90,7 +89,7 @@ async function persist(log: Log, shard: number, record: Append): Promise<Outcome
   }
 }
 
-/** Writes to a shard, as an edge and as its owner, until it is told to stop; answers with what was acknowledged. */
+/** Appends task and owner records to a shard until it is stopped, and records which were acknowledged. */
 class Writer {
   readonly acknowledged = new Map<number, string>();
   private stopped = false;
@@ -126,7 +125,7 @@ class Writer {
   }
 }
 
-/** Holds what was acknowledged against what one reader has seen all along, and what another reads now. */
+/** Compares the acknowledged records with those of a live reader and of a new reader. */
 async function expectNothingLost(log: Log, shard: number, writer: Writer, recorder: Recorder): Promise<void> {
   const acknowledged = await writer.stop();
   const { last } = log.extent(shard);
@@ -139,7 +138,7 @@ async function expectNothingLost(log: Log, shard: number, writer: Writer, record
 }
 
 describe('a log that others write and truncate', () => {
-  test('is not read on past a gap: who has missed records begins anew', async () => {
+  test('a reader that has missed truncated records fails instead of skipping them', async () => {
     const server = await serve();
     const far = await startProxy(Number(server.url.split(':')[1]));
     try {
@@ -168,7 +167,7 @@ describe('a log that others write and truncate', () => {
 });
 
 describe('when NATS fails', () => {
-  test('kill -9 under load loses, repeats and reorders nothing, and readers go on', async () => {
+  test('kill -9 of NATS under load loses, repeats and reorders nothing, and readers continue', async () => {
     const server = await serve();
     const log = await open(server);
     const recorders = [0, 1].map(() => new Recorder());
@@ -186,7 +185,7 @@ describe('when NATS fails', () => {
     for (const shard of [0, 1]) await expectNothingLost(log, shard, writers[shard]!, recorders[shard]!);
   });
 
-  test('a server that stands still makes appends undecided; retries are stored once', async () => {
+  test('a suspended server leaves the outcome of appends unknown, and their retries are stored once', async () => {
     const server = await serve();
     const log = await open(server);
     const recorder = new Recorder();
@@ -208,7 +207,7 @@ describe('when NATS fails', () => {
     expect(recorder.seen.map(({ text }) => text)).toEqual(['epoch', 'task', 'decision']);
   });
 
-  test('a decision whose answer was lost is not refused as that of a former owner', async () => {
+  test('a retry of the last owner record is not fenced', async () => {
     const log = await open(await serve());
     const first = owner('first', 0);
     const second = owner('second', 1);
@@ -219,7 +218,7 @@ describe('when NATS fails', () => {
     expect(await append(log, 0, owner('other', 1))).toBe('aborted');
   });
 
-  test('an owner record is answered after its readers have been given it', async () => {
+  test('an owner record is acknowledged only after the readers have received it', async () => {
     const log = await open(await serve());
     const recorder = new Recorder();
     log.read(0, 1, recorder);
@@ -232,7 +231,7 @@ describe('when NATS fails', () => {
     }
   });
 
-  test('a stream that lost its tail is noticed, before and after its sequences are used again', async () => {
+  test('a lost tail is detected, before and after its sequence numbers are reused', async () => {
     for (const reused of [0, 8]) {
       const server = await serve();
       const prefix = `tail${reused}`;
@@ -264,72 +263,41 @@ describe('when NATS fails', () => {
 
   test.each([
     ['before NATS fails', false],
-    ['while NATS is away', true],
-  ])('nothing is cut away whose copies were lost before they were flushed: decided %s', async (_, away) => {
-    const server = await serve();
-    const log = await open(server, { prefix: 'copied', shards: 2 });
-    const recorder = new Recorder();
-    log.read(0, 1, recorder);
-    for (const shard of [0, 1]) {
-      for (let i = 1; i <= 3; i++) await append(log, shard, tasks(`${i}`));
-      await append(log, shard, owner('last'));
-    }
-    await server.kill();
-    server.keepStore();
-    await server.start();
-    await persist(log, 0, owner('copies of 1 to 3', 4));
-    await recorder.has(5);
-    const truncate = (): void => [0, 1].forEach((shard) => log.truncate(shard, 4));
-    if (!away) truncate();
-    await server.kill();
-    server.loseSince();
-    if (away) {
-      await until(async () => (await append(log, 0, tasks('too late'))) === 'unavailable');
-      truncate();
-    }
-    await server.start();
-    const first = (stream: string) =>
-      ask(server, async (jsm) => (await jsm.streams.info(stream)).state.first_seq);
-    // One after the other: by then it was decided about the first.
-    await until(async () => (await first('copied-1')) === 4);
-    expect(await first('copied-0')).toBe(1);
-  });
+    ['while NATS is down', true],
+  ])(
+    'a truncation that is requested %s is skipped if the copies that it relies on were lost',
+    async (_, away) => {
+      const server = await serve();
+      const log = await open(server, { prefix: 'copied', shards: 2 });
+      const recorder = new Recorder();
+      log.read(0, 1, recorder);
+      for (const shard of [0, 1]) {
+        for (let i = 1; i <= 3; i++) await append(log, shard, tasks(`${i}`));
+        await append(log, shard, owner('last'));
+      }
+      await server.kill();
+      server.keepStore();
+      await server.start();
+      await persist(log, 0, owner('copies of 1 to 3', 4));
+      await recorder.has(5);
+      const truncate = (): void => [0, 1].forEach((shard) => log.truncate(shard, 4));
+      if (!away) truncate();
+      await server.kill();
+      server.loseSince();
+      if (away) {
+        await until(async () => (await append(log, 0, tasks('too late'))) === 'unavailable');
+        truncate();
+      }
+      await server.start();
+      const first = (stream: string) =>
+        ask(server, async (jsm) => (await jsm.streams.info(stream)).state.first_seq);
+      // Shards are truncated in order, so the first one has been handled by then.
+      await until(async () => (await first('copied-1')) === 4);
+      expect(await first('copied-0')).toBe(1);
+    },
+  );
 
-  test('nothing is cut away whose copies were lost by a server that the broker is not connected to', async () => {
-    const cluster = await NatsServer.cluster(3);
-    servers.push(...cluster);
-    const prefix = 'copied';
-    const begin = (server: NatsServer): Promise<JetStreamLog> => patiently(() => open(server, { prefix }));
-    await (await begin(cluster[0]!)).close();
-    const holder = await ask(
-      cluster[0]!,
-      async (jsm) => (await jsm.streams.info('copied-0')).cluster?.leader,
-    );
-    const far = cluster[Number(holder?.slice(1))]!;
-    const near = cluster.find((server) => server !== far)!;
-    const log = await begin(near);
-    const recorder = new Recorder();
-    log.read(0, 1, recorder);
-    for (let i = 1; i <= 3; i++) await persist(log, 0, tasks(`${i}`));
-    await persist(log, 0, owner('last'));
-    await far.kill();
-    far.keepStore();
-    await far.start();
-    await persist(log, 0, owner('copies of 1 to 3', 4));
-    await recorder.has(5);
-    log.truncate(0, 4);
-    await far.kill();
-    far.loseSince();
-    // By then, the truncation has been tried.
-    await pause(3000);
-    await far.start();
-    const state = () => ask(near, async (jsm) => (await jsm.streams.info('copied-0')).state);
-    await patiently(state);
-    await log.close();
-    expect(await patiently(state)).toMatchObject({ first_seq: 1, last_seq: 4 });
-  }, 60_000);
-
-  test('for one stream, the others are looked at as well', async () => {
+  test('when one stream becomes unavailable, the others are checked at once', async () => {
     const server = await serve();
     const clock = new VirtualClock();
     const log = await open(server, { clock, shards: 8 });
@@ -344,7 +312,7 @@ describe('when NATS fails', () => {
     await until(() => available() === 0);
   });
 
-  test('three servers: the death of any one of them loses nothing', async () => {
+  test('with three replicas, the crash of one server loses nothing', async () => {
     const cluster = await NatsServer.cluster(3);
     servers.push(...cluster);
     const urls = cluster.map(({ url }) => url);
@@ -365,13 +333,13 @@ describe('when NATS fails', () => {
       for (const name of await jsm.streams.names().next())
         await jsm.streams.update(name, { num_replicas: 1 });
     });
-    // Somebody has taken copies away: they are missed, although NATS no longer speaks of them.
+    // Replicas that were removed by hand count as missing, although NATS no longer lists them.
     await until(() => log.replication(0).behind === 2);
   }, 60_000);
 });
 
-describe('what NATS holds', () => {
-  test('one stream per shard, one consumer per reading, and none that nobody reads', async () => {
+describe('streams and consumers', () => {
+  test('there is one stream per shard, one consumer per reader, and no orphaned consumer', async () => {
     const server = await serve();
     const log = await open(server, { prefix: 'facts', shards: 3 });
     const readings = [0, 1, 2].map((shard) => log.read(shard, 1, new Recorder()));
@@ -389,7 +357,7 @@ describe('what NATS holds', () => {
     await until(async () => (await consumers()) === 0);
   });
 
-  test('a backlog that is read does not come by the connection whose records owners wait for', async () => {
+  test('a backlog is replayed on a separate connection from new records', async () => {
     const server = await serve();
     const prefix = 'backlog';
     const before = await open(server, { prefix });
@@ -403,11 +371,11 @@ describe('what NATS holds', () => {
     await recorder.has(17);
     const received = Object.fromEntries(figures.receivedBytes());
     expect(received['replaying']).toBeGreaterThan(16 * 2 ** 18);
-    // One record was looked at, whether it is still there.
+    // One record was fetched to check that it still exists.
     expect(received['reading']).toBeLessThan(2 * 2 ** 18);
   });
 
-  test('truncation gives its room back to the stream', async () => {
+  test('truncation frees space in the stream', async () => {
     const server = await serve();
     const log = await open(server, { prefix: 'cut' });
     for (let i = 0; i < 20; i++) await append(log, 0, tasks('x'.repeat(10_000)));
@@ -418,7 +386,7 @@ describe('what NATS holds', () => {
     expect(await state()).toMatchObject({ first_seq: 21, last_seq: 21 });
   });
 
-  test('truncation removes a little at a time, so that no append has to wait for all of it', async () => {
+  test('truncation purges in steps, so that no append waits for all of it', async () => {
     const server = await serve();
     const log = await open(server, { prefix: 'cut' });
     for (let i = 0; i < 20; i++) await append(log, 0, tasks('x'.repeat(3 * 2 ** 20)));
@@ -436,20 +404,20 @@ describe('what NATS holds', () => {
     await nats.close();
   });
 
-  test('truncation has little to rewrite: the files of a stream are small', async () => {
+  test('streams have small block files, so that a truncation has little to rewrite', async () => {
     const server = await serve();
     const log = await open(server, { prefix: 'cut' });
     for (let i = 0; i < 20; i++) await append(log, 0, tasks('x'.repeat(2 ** 19)));
     expect(server.filesOf('cut-0').map((bytes) => Math.round(bytes / 2 ** 19))).toEqual([7, 7, 6]);
   });
 
-  test('truncation should be rare, unless the streams are in memory', async () => {
+  test('only file streams have a minimum interval between truncations', async () => {
     const server = await serve();
     const inMemory = await open(server, { prefix: 'ram', storage: 'memory' });
     expect([(await open(server)).truncateEveryMs, inMemory.truncateEveryMs]).toEqual([10_000, undefined]);
   });
 
-  test('truncation does not wait for a stream that can not be truncated', async () => {
+  test('truncation does not wait for a stream that cannot be truncated', async () => {
     const server = await serve({ more: users('publish: { deny: ["$JS.API.STREAM.PURGE.cut-0"] }') });
     const log = await open(server, { prefix: 'cut', ...asUser });
     for (const shard of [0, 1]) {
@@ -463,7 +431,7 @@ describe('what NATS holds', () => {
     expect(await first('cut-0')).toBe(1);
   });
 
-  test('truncation is over when the stream is truncated, even if NATS does not say how large it is now', async () => {
+  test('a truncation succeeds even if the size of the stream cannot be refreshed', async () => {
     const allowed = (permissions: string): string =>
       `authorization { users: [{ user: u, password: p }, { user: b, password: p, permissions: { ${permissions} } }] }`;
     const server = await serve({ more: allowed('') });
@@ -482,7 +450,7 @@ describe('what NATS holds', () => {
     expect(warnings).toEqual([]);
   });
 
-  test('what is given a name by its settings: memory, stored, synced', async () => {
+  test('the durability level follows from the storage and sync settings', async () => {
     const server = await serve({ sync: 'always' });
     expect((await open(server, { storage: 'memory' })).durability).toBe('memory');
     expect((await open(server)).durability).toBe('stored');
@@ -495,7 +463,7 @@ describe('a stream that is full', () => {
   const most = (server: NatsServer): Promise<number> =>
     ask(server, async (jsm) => (await jsm.streams.info('lent-0')).config.max_bytes);
 
-  test('is lent what its owner needs, also across restarts, until it is short again', async () => {
+  test('the limit of a full stream is raised for owner records, across restarts, until the stream has shrunk', async () => {
     const server = await serve();
     const settings = { prefix: 'lent', shards: 1, maxBytesPerShard: limit };
     let log = await open(server, settings);
@@ -516,7 +484,7 @@ describe('a stream that is full', () => {
   });
 });
 
-test('the limit of an account is known, also if it has one for each number of replicas', async () => {
+test('a tiered account limit is detected', async () => {
   const tier = { mem_storage: -1, disk_storage: 64 * 2 ** 20, streams: -1, consumer: -1 };
   const { config, credentials } = natsOperator({ tiered_limits: { R1: tier } });
   const server = await serve({ more: config });
@@ -531,7 +499,7 @@ test('the limit of an account is known, also if it has one for each number of re
   }
 });
 
-test('more copies than there is room for are taken back, and those that were made stay', async () => {
+test('an upgrade to more replicas than fit fails, and the log still opens with the former count', async () => {
   const members = await NatsServer.cluster(3, {
     more: `no_auth_user: u, accounts { A { users: [{ user: u, password: p }], jetstream { max_file: ${300 * 2 ** 20} } } }`,
   });
@@ -565,7 +533,7 @@ describe('a limit that was raised by mistake', () => {
   const most = (server: NatsServer, name: string): Promise<number> =>
     ask(server, async (jsm) => (await jsm.streams.info(name)).config.max_bytes);
 
-  test('is taken back, also if NATS had room for only some of the streams', async () => {
+  test('a raised limit is lowered again, even if only some of the streams had got it', async () => {
     const server = await serve({ maxStore: 100 * MIB });
     const settings = { prefix: 'wrong', shards: 8 };
     await (await open(server, { ...settings, maxBytesPerShard: 8 * MIB })).close();
@@ -582,7 +550,7 @@ describe('a limit that was raised by mistake', () => {
   });
 
   test.each([0, 8 * MIB])(
-    'of %i bytes makes room for the former one when the stream is short enough for that',
+    'a limit of %i bytes is replaced by a lower one once the stream has shrunk enough',
     async (wrong) => {
       const server = await serve();
       const settings = { prefix: 'long', shards: 1 };
@@ -600,8 +568,8 @@ describe('a limit that was raised by mistake', () => {
   );
 });
 
-describe('streams that exist', () => {
-  test('are one log, also if several brokers begin it at the same time', async () => {
+describe('existing streams', () => {
+  test('brokers that create a log concurrently get the same generation', async () => {
     const server = await serve();
     const together = { prefix: 'together', shards: 16 };
     // Each on a connection of its own, with a generation of its own.
@@ -610,21 +578,7 @@ describe('streams that exist', () => {
     await open(server, together);
   });
 
-  test('are one log, also if a cluster of servers has yet to agree on them', async () => {
-    const members = await NatsServer.cluster(3);
-    servers.push(...members);
-    await until(() =>
-      ask(members[0]!, (jsm) => jsm.streams.list().next()).then(
-        () => true,
-        () => false,
-      ),
-    );
-    const together = { prefix: 'together', shards: 6, replicas: 3 };
-    const logs = await Promise.all([...members, ...members].map((server) => open(server, together)));
-    expect(new Set(logs.map(({ generation }) => generation)).size).toBe(1);
-  }, 60_000);
-
-  test('are made stronger, but never weaker', async () => {
+  test('existing streams are upgraded, but never downgraded', async () => {
     const server = await serve();
     const prefix = 'grow';
     const config = () => ask(server, async (jsm) => (await jsm.streams.info('grow-1')).config);
@@ -638,7 +592,7 @@ describe('streams that exist', () => {
     expect((await config()).max_bytes).toBe(2 ** 21);
   });
 
-  test('are refused if they mean something else, and stay as they are', async () => {
+  test('incompatible streams are refused, and left unchanged', async () => {
     const server = await serve();
     await (await open(server, { prefix: 'p' })).close();
     await expect(open(server, { prefix: 'p', shards: 4 })).rejects.toMatchObject({
@@ -652,7 +606,7 @@ describe('streams that exist', () => {
     });
     await expect(open(server, { prefix: 'p' })).rejects.toMatchObject({
       code: 'precondition',
-      message: expect.stringContaining('run the version that made it'),
+      message: expect.stringContaining('run the version that created it'),
     });
     await ask(server, (jsm) => jsm.streams.delete('p-1'));
     await expect(open(server, { prefix: 'p' })).rejects.toMatchObject({
@@ -662,7 +616,7 @@ describe('streams that exist', () => {
     await ask(server, (jsm) => jsm.streams.add({ name: 'q-0', subjects: ['q.>'] }));
     await expect(open(server, { prefix: 'q' })).rejects.toMatchObject({
       code: 'precondition',
-      message: expect.stringContaining('not of AgentHub'),
+      message: expect.stringContaining('not created by AgentHub'),
     });
     await ask(server, (jsm) => jsm.streams.add({ name: 'foreign', subjects: ['r.q.>'] }));
     await expect(open(server, { prefix: 'r' })).rejects.toMatchObject({
@@ -672,7 +626,7 @@ describe('streams that exist', () => {
   });
 });
 
-describe('a NATS with a lock on its door lets in who has', () => {
+describe('authentication and TLS', () => {
   const dir = mkdtempSync(join(tmpdir(), 'agenthub-keys-'));
   const file = (name: string, content: string): string => {
     writeFileSync(join(dir, name), content);
@@ -684,24 +638,24 @@ describe('a NATS with a lock on its door lets in who has', () => {
   afterAll(() => rmSync(dir, { recursive: true }));
 
   test.each<[string, string, Partial<JetStreamLogOptions>]>([
-    ['the token', 'authorization { token: "a token" }', { token: 'a token' }],
+    ['a token', 'authorization { token: "a token" }', { token: 'a token' }],
     [
-      'the password',
+      'a password',
       'authorization { users: [{ user: u, password: "a password" }] }',
       { user: 'u', password: 'a password' },
     ],
     [
-      'the nkey',
+      'an nkey',
       `authorization { timeout: 30, users: [{ nkey: ${user.getPublicKey()} }] }`,
       { nkeyFile: file('user.nk', `# a comment\n${Buffer.from(user.getSeed()).toString()}\n`) },
     ],
     ['user credentials', operator.config, { credentialsFile: file('user.creds', operator.credentials) }],
     [
-      'the authority of its certificate',
+      'a CA certificate',
       `tls { cert_file: "${file('cert.pem', CERTIFICATE)}", key_file: "${file('key.pem', KEY)}" }`,
       { caFile: file('ca.pem', CERTIFICATE) },
     ],
-  ])('%s', async (_, more, options) => {
+  ])('the log opens with %s, and not without', async (_, more, options) => {
     const server = await serve({ more });
     const log = await open(server, options);
     expect(await append(log, 0, tasks('inside'))).toBe(1);
@@ -711,24 +665,24 @@ describe('a NATS with a lock on its door lets in who has', () => {
     });
   });
 
-  test('begins with TLS, if it says nothing before', async () => {
+  test('the log opens on a server that requires the TLS handshake first', async () => {
     const pair = `cert_file: "${file('cert.pem', CERTIFICATE)}", key_file: "${file('key.pem', KEY)}"`;
     const server = await serve({ more: `tls { ${pair}, handshake_first: true }` });
     const log = await open(server, { caFile: file('ca.pem', CERTIFICATE), tlsFirst: true });
     expect(await append(log, 0, tasks('inside'))).toBe(1);
   });
 
-  test('and if the lock is changed, the log says why it stays outside', async () => {
+  test('the reason is logged when NATS no longer accepts the credentials', async () => {
     const server = await serve({ more: 'authorization { token: "a token" }' });
     const errors: string[] = [];
     const logger = { ...silent, error: (fields: LogFields) => errors.push(String(fields['error'])) };
     await open(server, { token: 'a token', logger });
     await server.reload('authorization { token: "another token" }');
     await until(() => errors.length > 0);
-    expect(errors).toEqual([expect.stringContaining('NATS does not let the broker in')]);
+    expect(errors).toEqual([expect.stringContaining('authentication to NATS failed')]);
   });
 
-  test('says which of its files is missing', async () => {
+  test('the error for a missing credentials file names its key', async () => {
     await expect(open(await serve(), { credentialsFile: join(dir, 'none') })).rejects.toMatchObject({
       code: 'invalid',
       field: 'nats.credentialsFile',
@@ -736,11 +690,16 @@ describe('a NATS with a lock on its door lets in who has', () => {
   });
 });
 
-describe('a NATS that can not hold the log says so at once', () => {
+describe('a NATS that cannot hold the log', () => {
   test.each<[string, NatsServerOptions, Partial<JetStreamLogOptions>, object]>([
     ['without JetStream', { jetstream: false }, {}, { code: 'precondition', field: 'nats.servers' }],
     ['with small messages', { maxPayload: 2 ** 20 }, {}, { code: 'precondition', field: 'nats.servers' }],
-    ['one server, three replicas', {}, { replicas: 3 }, { code: 'precondition', field: 'nats.replicas' }],
+    [
+      'with one server for three replicas',
+      {},
+      { replicas: 3 },
+      { code: 'precondition', field: 'nats.replicas' },
+    ],
     [
       'without room',
       { maxStore: 2 ** 20 },
@@ -748,12 +707,12 @@ describe('a NATS that can not hold the log says so at once', () => {
       { code: 'exhausted', limit: 'nats.maxBytesPerShard' },
     ],
     [
-      'that wants another password',
+      'that expects another password',
       { more: users('') },
       { user: 'u', password: 'x' },
       { code: 'unauthenticated' },
     ],
-    ['that wants a name', { more: users('') }, {}, { code: 'unauthenticated' }],
+    ['that requires a user', { more: users('') }, {}, { code: 'unauthenticated' }],
     [
       'that forbids streams',
       { more: users('publish: { deny: ["$JS.API.STREAM.>"] }') },
@@ -766,11 +725,11 @@ describe('a NATS that can not hold the log says so at once', () => {
       { ...asUser, prefix: 'p' },
       { code: 'permission', message: expect.stringContaining('p.q.0') },
     ],
-  ])('%s', async (_, server, options, error) => {
+  ])('opening fails on a NATS %s', async (_, server, options, error) => {
     await expect(open(await serve(server), options)).rejects.toMatchObject(error);
   });
 
-  test('that nobody can reach', async () => {
+  test('the error for an unreachable server names its address', async () => {
     const server = `127.0.0.1:${await freePort()}`;
     await expect(openJetStream(server)).rejects.toMatchObject({
       code: 'unavailable',
@@ -778,7 +737,7 @@ describe('a NATS that can not hold the log says so at once', () => {
     });
   });
 
-  test('that forbids consumers ends a reading with the reason', async () => {
+  test('a missing permission for consumers fails the reader with that reason', async () => {
     const server = await serve({ more: users('publish: { deny: ["$JS.API.CONSUMER.>"] }') });
     const log = await open(server, asUser);
     const recorder = new Recorder();

@@ -36,12 +36,12 @@ afterAll(async () => {
   await Promise.all([server, ...servers].map((one) => one.remove()));
 });
 
-/** A user with these permissions, and one who may do everything. */
+/** A user with these permissions, and an unrestricted one. */
 function permissions(text: string): string {
   return `authorization { users: [{ user: u, password: p, permissions: { ${text} } }, { user: x, password: x }] }`;
 }
 
-/** An account of its own for that user, with these limits. */
+/** A separate account for that user, with these limits. */
 function account(limits: string): string {
   return `accounts { A { users: [{ user: u, password: p }], jetstream { ${limits} } } }`;
 }
@@ -62,7 +62,7 @@ function on(at: NatsServer, streamPrefix: string, more: object = {}): Settings {
   return { data: { log: 'jetstream' }, nats: { servers: at.url, streamPrefix, ...more } };
 }
 
-/** Speaks with NATS itself, beside the brokers. */
+/** Runs `speak` with a direct connection to NATS. */
 async function beside<T>(
   at: NatsServer,
   speak: (nats: NatsConnection, jsm: JetStreamManager) => Promise<T>,
@@ -75,7 +75,7 @@ async function beside<T>(
   }
 }
 
-/** Where the streams of the cluster called `cell` begin. */
+/** The first sequence numbers of the streams of the cluster `cell`. */
 async function firstRecords(at: NatsServer, user: string): Promise<number[]> {
   const nats = await connectNats({ servers: at.url, user, pass: user });
   try {
@@ -87,7 +87,7 @@ async function firstRecords(at: NatsServer, user: string): Promise<number[]> {
   }
 }
 
-/** Tasks get through, to workers of every shard. */
+/** Checks that tasks reach workers on every shard. */
 async function works(broker: TestBroker, round: string, payload = ''): Promise<void> {
   const [worker, asker] = [await hubOf(broker), await hubOf(broker, `asker-${round}`)];
   const names = Array.from({ length: 8 }, (_, index) => `${round}-${index}`);
@@ -96,8 +96,8 @@ async function works(broker: TestBroker, round: string, payload = ''): Promise<v
   expect(results.map((result) => result.text())).toEqual(names);
 }
 
-describe('records of others on the subjects of the cluster', () => {
-  test('are skipped, whatever they are, by this owner and by those after it', async () => {
+describe('foreign records on the subjects of the cluster', () => {
+  test('foreign records of any content are skipped by the current owner and by later ones', async () => {
     const broker = await start(on(server, 'foreign'));
     await works(broker, 'before');
     await beside(server, async (nats) => {
@@ -106,7 +106,7 @@ describe('records of others on the subjects of the cluster', () => {
         for (const subject of [`foreign.q.${shard}`, `foreign.o.${shard}`]) {
           for (const bytes of ['', 'hello', '\0'.repeat(100), '\x01\xff'.repeat(50_000)])
             await js.publish(subject, Buffer.from(bytes, 'latin1'));
-          // A record of the cluster, cut off, and one of which a bit is wrong.
+          // A truncated record of the cluster, and one with a flipped bit.
           const { data } = await (
             await nats.jetstreamManager()
           ).streams.getMessage(`foreign-${shard}`, { seq: 1 });
@@ -123,7 +123,7 @@ describe('records of others on the subjects of the cluster', () => {
   }, 60_000);
 });
 
-/** What is no message of a broker: nothing, text, JSON of another kind, and a real message with its middle bent. */
+/** Malformed messages: empty, text, unrelated JSON, and a real message that is truncated or corrupted. */
 function nonsense(real: Uint8Array): Buffer[] {
   const bent = Buffer.from(real);
   if (bent.length > 0) bent[bent.length >> 1]! ^= 0x55;
@@ -136,8 +136,8 @@ function nonsense(real: Uint8Array): Buffer[] {
   ];
 }
 
-describe('what others say where the brokers of a cluster speak', () => {
-  test('is passed over, whatever it is', async () => {
+describe('foreign messages between brokers', () => {
+  test('malformed messages on the subjects of the bus are ignored', async () => {
     const cluster = await startCluster(server, 2, {
       nats: { servers: server.url, streamPrefix: 'noise' },
     });
@@ -165,7 +165,7 @@ describe('what others say where the brokers of a cluster speak', () => {
     expect(cluster.served).toEqual([2, 2]);
   }, 60_000);
 
-  test('in place of their documents is made anew, or what it said before holds', async () => {
+  test('a corrupted cluster document is recreated, or its previous value stays in effect', async () => {
     const cluster = await startCluster(server, 2, {
       nats: { servers: server.url, streamPrefix: 'scrawl' },
     });
@@ -196,7 +196,7 @@ describe('what others say where the brokers of a cluster speak', () => {
     await until(() => cluster.served.join() === '2,2');
     await works(one, 'after');
     await works(two, 'after-two');
-    // Nor does it keep a broker from coming.
+    // A broker can still join.
     await two.restart();
     await until(() => cluster.served.join() === '2,2');
     await works(two, 'again');
@@ -204,7 +204,7 @@ describe('what others say where the brokers of a cluster speak', () => {
 });
 
 describe('a second cluster of the same name', () => {
-  test('with other shards is refused, and the first one does not notice', async () => {
+  test('a broker with another shard count is refused, and the running cluster is unaffected', async () => {
     const first = await start(on(server, 'taken'));
     await expect(start({ ...on(server, 'taken'), shards: 8 })).rejects.toMatchObject({
       code: 'precondition',
@@ -214,7 +214,7 @@ describe('a second cluster of the same name', () => {
     await works(first, 'still');
   });
 
-  test('of a later version is refused by this one, which changes nothing', async () => {
+  test('streams of a later format are refused, and left unchanged', async () => {
     const name = 'later';
     await (await start(on(server, name))).stop();
     for (const stream of [`KV_${name}-cluster`, `${name}-0`]) {
@@ -241,7 +241,7 @@ test.each([
   ['stream', {}, { maxBytesPerShard: '4MiB' }],
   ['account', { more: account('max_file: 8MiB') }, asUser],
 ])(
-  'a full %s refuses tasks by name of its limit, settles what it holds, and goes on by itself',
+  'a full %s refuses tasks with the name of its limit, settles its tasks, and recovers by itself',
   async (_, options, nats) => {
     const PAYLOAD = Buffer.alloc(10_000, 'x');
     const full = await serve(options);
@@ -284,12 +284,12 @@ test.each([
   120_000,
 );
 
-describe('a NATS that forbids', () => {
+describe('NATS permissions', () => {
   test.each([
     ['an account of its own', undefined],
     ['an account that it shares with others', 4],
   ])(
-    'all but what the handbook names: a cluster needs no more, in %s',
+    'the documented permissions are enough for a cluster in %s',
     async (_, streams) => {
       const text = natsPermissionsText(natsPermissions('cell', streams)).slice(1, -1);
       const locked = await serve({ more: permissions(text) });
@@ -299,12 +299,12 @@ describe('a NATS that forbids', () => {
       });
       await until(() => cluster.served.join() === '2,2');
       for (const [index, broker] of cluster.brokers.entries()) await works(broker, `locked-${index}`);
-      // One leaves and comes back, so that shards are handed over, and consumers made anew.
+      // Restart one broker, so that shards are handed over and consumers recreated.
       const [first, second] = cluster.brokers as [TestBroker, TestBroker];
       await first.restart();
       await until(() => cluster.served.join() === '2,2');
       await works(second, 'after');
-      // The log is cut by and by, and what is left of a broker is taken away.
+      // Continue until the log is truncated, and then have a member document removed.
       for (let round = 0; (await firstRecords(locked, 'x')).every((sequence) => sequence === 1); round++)
         await works(second, `cut-${round}`, LARGE);
       await second.stop();
@@ -315,8 +315,8 @@ describe('a NATS that forbids', () => {
   );
 
   test.each([
-    ['listening to other brokers', 'subscribe: { deny: ["n.b.>"] }', 'n.b.'],
-    ['speaking to other brokers', 'publish: { deny: ["n.b.>"] }', 'n.b.'],
+    ['subscribing to other brokers', 'subscribe: { deny: ["n.b.>"] }', 'n.b.'],
+    ['publishing to other brokers', 'publish: { deny: ["n.b.>"] }', 'n.b.'],
     ['writing the documents of the cluster', 'publish: { deny: ["$KV.>"] }', '$KV.n-cluster.'],
     [
       'reading the documents of the cluster',
@@ -333,8 +333,8 @@ describe('a NATS that forbids', () => {
       'publish: { deny: ["$JS.API.CONSUMER.CREATE.n-0.>", "$JS.API.CONSUMER.CREATE.n-0"] }',
       'n-0',
     ],
-    ['answers', 'subscribe: { deny: ["_INBOX.>"] }', '_INBOX'],
-  ])('%s is named when the broker starts', async (_, text, subject) => {
+    ['answers', 'receiving replies', '_INBOX'],
+  ])('a missing permission for %s is named when the broker starts', async (_, text, subject) => {
     const locked = await serve({ more: permissions(text) });
     await expect(start(on(locked, 'n', asUser))).rejects.toMatchObject({
       code: 'permission',
@@ -343,7 +343,7 @@ describe('a NATS that forbids', () => {
   });
 });
 
-test('brokers hear each other again when NATS has forbidden it for a while', async () => {
+test('brokers reach each other again after NATS has denied their subscriptions for a while', async () => {
   const strict = await serve({ more: permissions('') });
   const cluster = await startCluster(strict, 2, {
     nats: { servers: strict.url, streamPrefix: 'm', ...asUser },
@@ -354,11 +354,11 @@ test('brokers hear each other again when NATS has forbidden it for a while', asy
   await strict.reload(permissions(''));
   const [first, second] = cluster.brokers as [TestBroker, TestBroker];
   await first.stop();
-  // It has heard that, and takes over.
+  // The second broker has received the leave, and takes over.
   await works(second, 'allowed');
 }, 60_000);
 
-test('without NATS a broker stays ready, and says what is missing to who looks or publishes', async () => {
+test('without NATS a broker stays ready, and its status and errors name the cause', async () => {
   const own = await serve({});
   const cluster = await startCluster(own, 2);
   const [{ embedded, broker }] = cluster.brokers as [TestBroker, TestBroker];
@@ -369,17 +369,17 @@ test('without NATS a broker stays ready, and says what is missing to who looks o
   await own.kill();
   await until(() => broker.cutOff);
   const { stdout } = await ask('cluster');
-  expect(stdout).toMatch(/nats +not reached/);
+  expect(stdout).toMatch(/nats +unreachable/);
   expect(stdout.match(/ cut off /g)).toHaveLength(2);
   const ready = await fetch(`http://127.0.0.1:${embedded.httpPort}/readyz`);
   expect(ready.status).toBe(200);
   expect(await ready.text()).toContain('NATS is not reached');
   expect(await ask('top', '--once', '--here')).toMatchObject({ code: 0 });
-  expect((await ask('task', 'list')).stderr).toContain('this broker does not reach NATS');
+  expect((await ask('task', 'list')).stderr).toContain('this broker can not reach NATS');
   await own.start();
 }, 60_000);
 
-test('without a quorum of NATS a broker stays ready, and says which shards stand still', async () => {
+test('without a NATS quorum a broker stays ready, and reports which shards are stalled', async () => {
   const servers = await NatsServer.cluster(3);
   try {
     const { brokers, served } = await startCluster(servers[0]!, 1, {
@@ -388,12 +388,12 @@ test('without a quorum of NATS a broker stays ready, and says which shards stand
     const [{ embedded, broker }] = brokers as [TestBroker];
     const ask = (...args: readonly string[]) =>
       new TestTerminal().run(...args, '--broker', `127.0.0.1:${embedded.grpcPort}`);
-    expect((await ask('shards')).stdout).not.toContain('does not answer');
+    expect((await ask('shards')).stdout).not.toContain('log stalled');
     await Promise.all(servers.slice(1).map((server) => server.kill()));
     await until(() => broker.stalledShards === served[0]);
-    expect((await ask('shards')).stdout.match(/its log does not answer/g)).toHaveLength(served[0]!);
-    // It may be cut off for a moment, until it has found the server that is left.
-    await until(async () => /nats +does not answer.* no log /s.test((await ask('cluster')).stdout));
+    expect((await ask('shards')).stdout.match(/\(log stalled\)/g)).toHaveLength(served[0]!);
+    // The broker may be disconnected for a moment, until it has found the remaining server.
+    await until(async () => /nats +not responding.* log stalled /s.test((await ask('cluster')).stdout));
     await until(async () => {
       const ready = await fetch(`http://127.0.0.1:${embedded.httpPort}/readyz`);
       expect(ready.status).toBe(200);
@@ -405,7 +405,7 @@ test('without a quorum of NATS a broker stays ready, and says which shards stand
   }
 }, 120_000);
 
-test('a broker that starts before its NATS waits for it, though its clock is set forward', async () => {
+test('a broker that starts before NATS waits for it, even if its clock is set forward', async () => {
   const late = await serve({});
   await late.kill();
   const starting = start(on(late, 'late'));
@@ -420,7 +420,7 @@ test('a broker that starts before its NATS waits for it, though its clock is set
 }, 60_000);
 
 describe('a NATS server that hangs', () => {
-  test('is given up, however much is on its way to it', async () => {
+  test('a connection to a hung server is replaced, however much data is pending', async () => {
     const proxy = await startProxy(Number(server.url.split(':')[1]));
     const nats = await connectBroker(
       { servers: [proxy.address], prefix: 'h', logger: silent },
@@ -435,7 +435,7 @@ describe('a NATS server that hangs', () => {
         denied: () => {},
       });
       proxy.stall(true);
-      // More than the operating system takes on.
+      // More than the socket buffers hold.
       for (let record = 0; record < 30; record++) nats.publish('h.0', new Uint8Array(2 ** 20));
       await until(() => states.join() === 'lost,back');
     } finally {
@@ -445,7 +445,7 @@ describe('a NATS server that hangs', () => {
   }, 60_000);
 });
 
-describe('a NATS that can not hold a cluster says so when the broker starts', () => {
+describe('a NATS that cannot hold a cluster', () => {
   test.each<[string, NatsServerOptions, object, object]>([
     ['without JetStream', { jetstream: false }, {}, { code: 'precondition', field: 'nats.servers' }],
     ['with small messages', { maxPayload: 2 ** 20 }, {}, { code: 'precondition', field: 'nats.servers' }],
@@ -455,11 +455,11 @@ describe('a NATS that can not hold a cluster says so when the broker starts', ()
       { maxBytesPerShard: '1GiB' },
       { code: 'exhausted', limit: 'nats.maxBytesPerShard' },
     ],
-  ])('%s', async (_, options, more, error) => {
+  ])('a broker refuses to start on a NATS %s', async (_, options, more, error) => {
     await expect(start(on(await serve(options), 'p', more))).rejects.toMatchObject(error);
   });
 
-  test('with an account that wants a limit for each stream: until there is one', async () => {
+  test('an account that requires stream limits is refused until nats.maxBytesPerShard is set', async () => {
     const strict = await serve({ more: account('max_file: 256MiB, max_bytes_required: true') });
     await expect(start(on(strict, 'p', asUser))).rejects.toMatchObject({
       code: 'precondition',
@@ -468,7 +468,7 @@ describe('a NATS that can not hold a cluster says so when the broker starts', ()
     await works(await start(on(strict, 'p', { ...asUser, maxBytesPerShard: '32MiB' })), 'limited');
   });
 
-  test('with an account that may have few streams: until it may have enough', async () => {
+  test('an account with too few streams is refused until its limit is raised', async () => {
     const strict = await serve({ more: account('max_streams: 4') });
     await expect(start(on(strict, 'p', asUser))).rejects.toMatchObject({
       code: 'precondition',
@@ -477,11 +477,4 @@ describe('a NATS that can not hold a cluster says so when the broker starts', ()
     await strict.reload(account('max_streams: 5'));
     await works(await start(on(strict, 'p', asUser)), 'allowed');
   });
-
-  test('one server, three replicas: after it has waited for the others', async () => {
-    await expect(start(on(server, 'three', { replicas: 3 }))).rejects.toMatchObject({
-      code: 'precondition',
-      field: 'nats.replicas',
-    });
-  }, 60_000);
 });

@@ -1,0 +1,3 @@
+import { testClusterFaults } from '../chaos/cluster.ts';
+
+testClusterFaults(15);

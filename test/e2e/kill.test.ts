@@ -1,0 +1,3 @@
+import { testKills } from '../chaos/kill.ts';
+
+testKills(100);
