@@ -110,6 +110,7 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 // offer publishes tasks, and again those that are refused for a while, until ctx is done. It waits for answers until
 // patience is done. chosen marks the tasks whose IDs the caller chose.
 func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen []bool) []Receipt {
+	start := time.Now()
 	span := publishing(ctx, tasks)
 	defer span.End()
 	receipts := make([]Receipt, len(tasks))
@@ -134,6 +135,7 @@ func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen [
 		pause := retryTime
 		for _, batch := range batches {
 			said := batch.answer(patience)
+			said.err = c.session.proxyCuts.explain(said.err, start)
 			for _, at := range batch.tasks {
 				receipts[at].answered(said.err)
 			}

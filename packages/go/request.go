@@ -56,6 +56,7 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 		}
 		span.End()
 	}()
+	start := time.Now()
 	w, err := c.inbox.expect(ctx, taskKey{task.To, task.Id})
 	if err != nil {
 		return nil, err
@@ -66,7 +67,8 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 	case <-w.replies.over:
 		return nil, w.replies.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("agenthub: no connection to ask for task %s: %w", task.Id, context.Cause(ctx))
+		cause := c.session.proxyCuts.explain(context.Cause(ctx), start)
+		return nil, fmt.Errorf("agenthub: no connection to request task %s: %w", task.Id, cause)
 	}
 	if ctx.Err() != nil {
 		return nil, noResult(ctx, task)
@@ -108,6 +110,9 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 		case <-ctx.Done():
 			if !task.KeepResult {
 				c.abandon(task, waiting)
+			}
+			if waiting != nil {
+				return nil, c.session.proxyCuts.explain(noResult(ctx, task), start)
 			}
 			return nil, noResult(ctx, task)
 		case seen := <-observations:

@@ -49,9 +49,10 @@ var (
 // session is what is said to the broker and heard from it, over as many connections as it takes, as docs/protocol.md
 // explains it. What was delivered stays here, and what has no answer is said again.
 type session struct {
-	dialer dialer
-	client string
-	log    *slog.Logger
+	dialer    dialer
+	client    string
+	log       *slog.Logger
+	proxyCuts proxyCutDetector
 	// Closed when the session is over.
 	over chan struct{}
 
@@ -146,6 +147,7 @@ func newSession(dialer dialer, client string, log *slog.Logger) *session {
 		dialer:      dialer,
 		client:      client,
 		log:         log,
+		proxyCuts:   proxyCutDetector{log: log},
 		over:        make(chan struct{}),
 		heartbeat:   3 * time.Second,
 		attachments: map[uint32]*attachment{},
@@ -190,7 +192,10 @@ func (s *session) run(ctx context.Context) {
 			}
 			pause = max(pause, refusal.RetryAfter)
 		}
-		if text := err.Error(); !told[text] && !errors.Is(err, errLeave) {
+		if s.proxyCuts.disconnected(err) {
+			// The next attempt shows whether the proxy or the broker is at fault.
+			s.log.Debug("reconnecting to AgentHub", "error", err)
+		} else if text := err.Error(); !told[text] && !errors.Is(err, errLeave) {
 			told[text] = true
 			s.log.Warn("reconnecting to AgentHub", "error", err)
 		}
@@ -294,6 +299,7 @@ func (s *session) write(ctx context.Context, l *link, stream pb.Broker_ConnectCl
 		frames := l.take()
 		s.mu.Unlock()
 		for _, frame := range frames {
+			s.proxyCuts.sent(proto.Size(frame))
 			if err := stream.Send(frame); err != nil {
 				return err
 			}
@@ -389,6 +395,7 @@ func (s *session) hear(l *link, frame *pb.ServerFrame) {
 
 func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	l.welcomed = true
+	s.proxyCuts.connected(welcome.Broker, welcome.Resumed)
 	l.signal()
 	s.id, s.limits, s.level = welcome.SessionId, welcome.Limits, welcome.Level
 	s.heartbeat = time.Duration(cmp.Or(welcome.HeartbeatMs, 3000)) * time.Millisecond

@@ -226,6 +226,7 @@ export class Hub implements AsyncDisposable {
       cancel: (why) => this.session.calls.cancel(mailbox, id, why, true),
       looks: this.looks,
       poller: this.poller,
+      proxyCuts: this.session.proxyCuts,
       look: (includeResult) => this.getTask({ mailbox, id, includeResult }),
       unserved: () => this.unserved(fields),
       givenUp: this.givenUp,

@@ -9,6 +9,7 @@ import { mayPass } from './failures.ts';
 import type { Durability, OutgoingTask } from './messages.ts';
 import { durabilityName } from './messages.ts';
 import type { SendBuffer } from './send-buffer.ts';
+import type { ProxyCutDetector } from './proxy-cuts.ts';
 import { Stopwatch } from './stopwatch.ts';
 
 const SWEEP_MS = 500;
@@ -97,6 +98,7 @@ type Outcome = { -readonly [Key in keyof PublishOutcome]: PublishOutcome[Key] };
  */
 export class Publisher {
   private readonly outbox: SendBuffer;
+  private readonly proxyCuts: ProxyCutDetector;
   private readonly clock: Clock;
   /** What all times to give up refer to. Read with each sweep. */
   private readonly stopwatch: Stopwatch;
@@ -122,8 +124,15 @@ export class Publisher {
   /** The most tasks in one batch. */
   batchTasks = 1000;
 
-  constructor(outbox: SendBuffer, clock: Clock, random: Random, limits: PublisherLimits) {
+  constructor(
+    outbox: SendBuffer,
+    proxyCuts: ProxyCutDetector,
+    clock: Clock,
+    random: Random,
+    limits: PublisherLimits,
+  ) {
     this.outbox = outbox;
+    this.proxyCuts = proxyCuts;
     this.clock = clock;
     this.stopwatch = new Stopwatch(clock);
     this.random = random;
@@ -449,10 +458,13 @@ export class Publisher {
   }
 
   private late(refusal?: HubError): HubError {
+    const { timeoutMs } = this.limits;
+    const cut = this.proxyCuts.causeWithin(timeoutMs);
+    const cause = cut === undefined ? '' : ` (${cut})`;
     const why = refusal === undefined ? '' : `, and has refused it before (${refusal.message})`;
     return new HubError(
       'deadline',
-      `the broker did not acknowledge the task within ${this.limits.timeoutMs} ms${why}; ` +
+      `the broker did not acknowledge the task within ${timeoutMs} ms${cause}${why}; ` +
         'it may have been accepted: publish it again with the same id, which has no effect then',
     );
   }

@@ -6,6 +6,7 @@ import { guarded } from './guarded.ts';
 import type { Expectation, Inbox } from './inbox.ts';
 import type { Logger } from './logger.ts';
 import type { Cancellation, Durability, OutgoingTask, TaskProgress, TaskResult } from './messages.ts';
+import type { ProxyCutDetector } from './proxy-cuts.ts';
 import type { Retry, TaskHandle } from './publisher.ts';
 import type { TaskPoller } from './task-poller.ts';
 import type { Semaphore } from './semaphore.ts';
@@ -44,6 +45,7 @@ export interface RequestParts {
   readonly cancel: (why: string) => Promise<Cancellation>;
   readonly looks: Semaphore;
   readonly poller: TaskPoller;
+  readonly proxyCuts: ProxyCutDetector;
   readonly look: (includeResult: boolean) => Promise<TaskInfo | undefined>;
   /** Why nobody works on the task, as the end of a sentence; '' if somebody does, or if it is not known. */
   readonly unserved: () => Promise<string>;
@@ -66,6 +68,7 @@ export class Request {
   private reportedAtMs = -1;
   private polledAtMs = -1;
   private isWanted = true;
+  private isAccepted = false;
   /** Whether this request has created the task, so that the broker will push the result here. */
   private awaitsPush = false;
   /** Whether the result may be kept: because this request asks for that, or the first publisher of its id may have. */
@@ -135,6 +138,7 @@ export class Request {
 
   /** The broker pushes progress and the result only to the session that has created the task. Others poll. */
   private accepted({ duplicate }: TaskHandle): void {
+    this.isAccepted = true;
     this.refusal = undefined;
     this.awaitsPush = duplicate === false;
     this.mayBeKept ||= duplicate === true;
@@ -175,6 +179,8 @@ export class Request {
 
   private timeOut(ms: number): void {
     if (this.refusal !== undefined) return this.giveUp(notAccepted(this.task, ms, this.refusal));
+    const cut = this.isAccepted ? undefined : this.parts.proxyCuts.causeWithin(ms);
+    if (cut !== undefined) return this.giveUp(late(this.task, ms, ` (${cut})`));
     void this.parts.unserved().then((why) => this.giveUp(late(this.task, ms, why)));
   }
 

@@ -9,6 +9,8 @@ const FRAME_BYTES = 512 * 1024;
 const BATCH_BYTES = 256 * 1024;
 /** Room for everything in a batch besides its largest task or result. */
 const ENVELOPE_BYTES = 16 * 1024;
+/** The length prefix of a gRPC message. */
+const PREFIX_BYTES = 5;
 /** Marks the end of a frame among the parts. */
 const FRAME_END = Buffer.alloc(0);
 
@@ -28,6 +30,8 @@ export class SendBuffer {
   private frameBytes = FRAME_BYTES;
   /** Size from which on a batch gets no more items. */
   batchBytes = BATCH_BYTES;
+  /** Bytes written to the current or last connection. */
+  sentBytes = 0;
   /** Why the session has ended; new requests fail with this error. Undefined while the session lives. */
   ended: HubError | undefined;
 
@@ -48,6 +52,7 @@ export class SendBuffer {
     this.frameBytes = Math.min(FRAME_BYTES, frameBytes);
     this.batchBytes = Math.min(BATCH_BYTES, Math.max(ENVELOPE_BYTES, room));
     this.link = link;
+    this.sentBytes = 0;
     this.blocked = false;
     this.wake();
   }
@@ -104,6 +109,7 @@ export class SendBuffer {
       while (to < parts.length && parts[to] !== FRAME_END && bytes + parts[to]!.length <= this.frameBytes);
       const frame = to - from === 1 ? parts[from]! : Buffer.concat(parts.slice(from, to), bytes);
       from = to;
+      this.sentBytes += PREFIX_BYTES + bytes;
       const more = link.write(frame);
       if (this.link !== link) return;
       this.blocked = !more;

@@ -23,6 +23,7 @@ import type { Logger } from './logger.ts';
 import { LeaseUpdates } from './lease-updates.ts';
 import { SendBuffer } from './send-buffer.ts';
 import { Pacer } from './pacer.ts';
+import { ProxyCutDetector } from './proxy-cuts.ts';
 import type { PublisherLimits } from './publisher.ts';
 import { Publisher } from './publisher.ts';
 import { Settler } from './settler.ts';
@@ -99,6 +100,7 @@ export class Session implements ServerFrameVisitor {
   readonly calls: CancelCalls;
   readonly notes: LeaseUpdates;
   readonly pacer: Pacer;
+  readonly proxyCuts: ProxyCutDetector;
   private readonly transport: Transport;
   private readonly options: SessionOptions;
   private readonly outbox: SendBuffer;
@@ -146,7 +148,8 @@ export class Session implements ServerFrameVisitor {
     this.transport = transport;
     this.options = options;
     this.outbox = new SendBuffer(clock, () => this.speak());
-    this.publisher = new Publisher(this.outbox, clock, random, options.publisher);
+    this.proxyCuts = new ProxyCutDetector(clock, logger);
+    this.publisher = new Publisher(this.outbox, this.proxyCuts, clock, random, options.publisher);
     this.notes = new LeaseUpdates(this.outbox, logger);
     this.settler = new Settler(this.outbox, this.leases, this.notes, clock, logger);
     this.attachments = new Attachments(this.outbox, clock, logger);
@@ -367,6 +370,7 @@ export class Session implements ServerFrameVisitor {
     this.timer?.cancel();
     const { resumed, sessionId, limits } = welcome;
     if (!resumed) this.drop(this.leases.takeAll(), 'the broker has given the session up');
+    this.proxyCuts.connected(welcome.broker, resumed);
     this.id = sessionId;
     this.level = welcome.level;
     this.publisher.taskBytes = limits?.taskBytes || Infinity;
@@ -391,6 +395,7 @@ export class Session implements ServerFrameVisitor {
   private lost(why: HubError): void {
     if (this.current === 'closed') return;
     const astray = this.welcome === undefined && this.target === this.elsewhere;
+    this.proxyCuts.disconnected(why, this.outbox.sentBytes);
     this.disconnect();
     if (this.farewell !== undefined) return this.farewell();
     // Somebody else has this session: a clone of this machine or, after a restart of the broker, another principal.

@@ -14,6 +14,17 @@ class Answer(Future[T]):
     """A reply of the broker or of an agent. It can also be awaited, and passed to `asyncio.wait`."""
 
     _done_callbacks: list[Callable[[Future[T]], object]]
+    # Returns the likely cause of a timeout, or ''.
+    _timeout_cause: Callable[[], str] | None = None
+
+    def result(self, timeout: float | None = None) -> T:
+        """Waits for the value. A TimeoutError names its cause if a proxy has cut the session in the meantime."""
+        try:
+            return super().result(timeout)
+        except TimeoutError:
+            if self._timeout_cause and (cause := self._timeout_cause()):
+                raise TimeoutError(f"the broker has not acknowledged the task ({cause})") from None
+            raise
 
     def __await__(self) -> Generator[Any, None, T]:
         return asyncio.wrap_future(self).__await__()

@@ -85,6 +85,7 @@ class Publisher:
                 task.headers.update(headers)
         acks = [self._session._insist(session_pb2.ClientFrame(publish=[batch])) for batch in batches]
         answer: Answer[PublishAck] = running_answer()
+        answer._timeout_cause = self._session._proxy_cuts.watch()
 
         def done(_: object) -> None:
             with self._session._lock:

@@ -44,6 +44,10 @@ class Request(Answer[Message]):
             raise RuntimeError("await the request: to wait with `result` would stop the async handlers of this loop")
         return super().result(timeout)
 
+    def _accept(self) -> None:
+        """Records that the broker has acknowledged the task."""
+        self.accepted, self._timeout_cause = True, None
+
     def report(self, progress: Message) -> None:
         """Passes on a progress report. Does not block."""
         self.progress = progress

@@ -80,11 +80,13 @@ class Requester:
         task.id, task.requester = task.id or uuid.uuid4().hex, self._agent
         key = task.to, task.id
         span = self._traces.request(task)
+        request._timeout_cause = self._session._proxy_cuts.watch()
         with self._lock:
             pending = self._pending.get(key)
             if pending and pending.requests:
                 pending.requests[request] = span
-                request.accepted = pending.accepted
+                if pending.accepted:
+                    request._accept()
                 if pending.progress.report:
                     request.report(Message(pending.progress.report))
             else:
@@ -126,7 +128,7 @@ class Requester:
             pending.accepted = True
             pending.awaits_push = ack.result().duplicate is False
             for request in pending.requests:
-                request.accepted = True
+                request._accept()
             self._cancel_if_abandoned(pending)
         if ack.result().duplicate is not False:
             # The broker pushes progress and the result only to the session that published the id first.

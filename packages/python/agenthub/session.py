@@ -7,6 +7,7 @@ again.
 import asyncio
 import contextlib
 import itertools
+import logging
 import math
 import os
 import queue
@@ -24,6 +25,7 @@ from agenthub.errors import HubError, refused, rpc_error
 from agenthub.futures import Answer, running_answer
 from agenthub.logs import log
 from agenthub.outbox import Unanswered
+from agenthub.proxy_cuts import ProxyCutDetector
 from agenthub.settings import Settings
 from agenthub.shutdown import cancel_close_at_exit, close_at_exit
 from agenthub.v1 import admin_pb2_grpc, broker_pb2_grpc, session_pb2, task_pb2
@@ -74,6 +76,7 @@ class Session:
         self._channel = self._dial(settings.addresses[0], None)
         # Why the last connection has ended.
         self._trouble = ""
+        self._proxy_cuts = ProxyCutDetector()
         # Where a broker that leaves has sent us, and when to leave it at the latest.
         self._next, self._leave_at = "", math.inf
         self._lock = threading.Condition()
@@ -305,13 +308,18 @@ class Session:
                     self._heard = time.monotonic()
                     with self._lock:
                         self._hear(frame)
+                self._proxy_cuts.disconnected("")
             except grpc.RpcError as error:
                 if self._over.is_set():
                     return
+                is_draining = self._leave_at < math.inf
+                was_reset = self._proxy_cuts.disconnected("" if is_draining else error.details() or "")
                 # A broker may be away for an hour.
                 if self._trouble != (trouble := f"{error.code().name}: {error.details()}"):
                     self._trouble = trouble
-                    log.warning("the connection to %s has ended: %s", self._at, trouble)
+                    # After a reset, the next attempt shows whether the proxy or the broker is at fault.
+                    level = logging.DEBUG if was_reset else logging.WARNING
+                    log.log(level, "the connection to %s has ended: %s", self._at, trouble)
                 failure = rpc_error(error)
                 expired = self._welcomed and error.code() == grpc.StatusCode.UNAUTHENTICATED
                 # A proxy that has no broker just now answers with HTTP 404, for example: that is no refusal.
@@ -376,14 +384,17 @@ class Session:
         whole, size = session_pb2.ClientFrame(), 0
         while frame := out.get():
             most = min(FRAME_BYTES, self._limits.frame_bytes) // 2
-            joins = (frame.publish or frame.settle) and frame.ByteSize() < most
+            frame_size = frame.ByteSize()
+            joins = (frame.publish or frame.settle) and frame_size < most
             if joins:
                 whole.MergeFrom(frame)
-                size += frame.ByteSize()
+                size += frame_size
             if size and (not joins or size >= most or out.empty()):
+                self._proxy_cuts.sent(size)
                 yield whole
                 whole, size = session_pb2.ClientFrame(), 0
             if not joins:
+                self._proxy_cuts.sent(frame_size)
                 yield frame
 
     def _beat(self) -> None:
@@ -408,6 +419,7 @@ class Session:
     def _hear(self, frame: session_pb2.ServerFrame) -> None:
         if frame.HasField("welcome"):
             self._welcomed = True
+            self._proxy_cuts.connected(frame.welcome.broker, resumed=frame.welcome.resumed)
             self._limits = frame.welcome.limits
             self._heartbeat_s = frame.welcome.heartbeat_ms / 1000
             self._id = frame.welcome.session_id

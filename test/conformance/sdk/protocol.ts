@@ -77,8 +77,15 @@ export interface TaskSummary {
 
 /** The operations of a driver, on the connection of {@link Call.agent}. */
 export interface Operations {
-  /** Returns when the broker has accepted the connection. An omitted address is left to the environment. */
-  connect(args: { readonly address?: string; readonly namespace?: string }): null;
+  /**
+   * Returns when the broker has accepted the connection. An omitted address is left to the environment. `timeoutMs`
+   * limits each `publish` and `request` of the connection.
+   */
+  connect(args: {
+    readonly address?: string;
+    readonly namespace?: string;
+    readonly timeoutMs?: number;
+  }): null;
   close(args: object): null;
   work(args: { readonly mailbox: string; readonly concurrency: number }): null;
   /** Stops the worker of one mailbox, and returns when its handlers have finished. */

@@ -25,6 +25,7 @@ type call struct {
 	Args      struct {
 		Address, Namespace, Mailbox, ID, Name string
 		Concurrency, PageSize                 int
+		TimeoutMs                             time.Duration
 		States                                []string
 		Task                                  taskSpec
 		Tasks                                 []taskSpec
@@ -63,8 +64,8 @@ func (e *QuotaError) Error() string { return e.message }
 func (e *QuotaError) Unwrap() error { return e.cause }
 
 var (
-	// Clients by agent, functions that stop a worker by mailbox, and channels by the name of their gate.
-	clients, workers, gates sync.Map
+	// Clients and timeouts by agent, functions that stop a worker by mailbox, and channels by the name of their gate.
+	clients, timeouts, workers, gates sync.Map
 
 	outputLock sync.Mutex
 	states     = map[string]agenthub.TaskState{"queued": agenthub.StateQueued, "dead": agenthub.StateDead}
@@ -91,8 +92,16 @@ func run(ctx context.Context, c call) (any, error) {
 	args := c.Args
 	stored, _ := clients.Load(c.Agent)
 	client, _ := stored.(*agenthub.Client)
+	if timeout, ok := timeouts.Load(c.Agent); ok && (c.Op == "publish" || c.Op == "request") {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout.(time.Duration))
+		defer cancel()
+	}
 	switch c.Op {
 	case "connect":
+		if args.TimeoutMs > 0 {
+			timeouts.Store(c.Agent, args.TimeoutMs*time.Millisecond)
+		}
 		client, err := agenthub.Connect(ctx, args.Address, &agenthub.Options{Agent: c.Agent, Namespace: args.Namespace})
 		clients.Store(c.Agent, client)
 		return nil, err

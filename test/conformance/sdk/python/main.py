@@ -18,6 +18,7 @@ Json = dict[str, Any]
 CONNECT_TIMEOUT_S = 30
 
 hubs: dict[str, Hub] = {}
+timeouts: dict[str, float] = {}
 workers: dict[str, Worker] = {}
 gates: dict[str, threading.Event] = {}
 output_lock = threading.Lock()
@@ -124,8 +125,9 @@ def request(hub: Hub, agent: str, task: Json) -> Json:
         progress.append(report.message)
         write(event=f"{agent}: {report.message}")
 
+    pending = hub.request(task["mailbox"], payload_of(task), on_progress=on_progress, **fields_of(task))
     try:
-        result = hub.request(task["mailbox"], payload_of(task), on_progress=on_progress, **fields_of(task)).result()
+        result = pending.result(timeouts.get(agent))
     except TaskFailedError as error:
         result = error.result
     return {
@@ -151,6 +153,8 @@ def summary_of(info: TaskInfo) -> Json:
 def run(agent: str, op: str, args: Json) -> object:
     if op == "connect":
         address, namespace = args.get("address"), args.get("namespace")
+        if "timeoutMs" in args:
+            timeouts[agent] = args["timeoutMs"] / 1000
         hubs[agent] = Hub(address, agent, namespace=namespace, connect_timeout_s=CONNECT_TIMEOUT_S)
         return None
     hub = hubs[agent]
@@ -163,7 +167,9 @@ def run(agent: str, op: str, args: Json) -> object:
             workers[args["mailbox"]].close()
         case "publish":
             task = args["task"]
-            return hub.publish(task["mailbox"], payload_of(task), **fields_of(task)).result().duplicate
+            return (
+                hub.publish(task["mailbox"], payload_of(task), **fields_of(task)).result(timeouts.get(agent)).duplicate
+            )
         case "publishBatch":
             tasks = [agenthub.task(task["mailbox"], payload_of(task), **fields_of(task)) for task in args["tasks"]]
             ack = hub.publish_batch(tasks).result()

@@ -16,6 +16,7 @@ import { lineOf } from '../protocol.ts';
 class QuotaError extends Error {}
 
 const hubs = new Map<string, Hub>();
+const timeouts = new Map<string, number | undefined>();
 const workers = new Map<string, Worker>();
 const gates = new Map<string, PromiseWithResolvers<void>>();
 
@@ -98,7 +99,8 @@ async function request(hub: Hub, agent: string, task: TaskSpec): Promise<TaskEnd
     progress.push(message);
     write({ event: `${agent}: ${message}` });
   };
-  const result = await hub.request(inputOf(task), { onProgress }).catch((error: unknown): TaskResult => {
+  const options = { onProgress, timeoutMs: timeouts.get(agent) };
+  const result = await hub.request(inputOf(task), options).catch((error: unknown): TaskResult => {
     if (error instanceof TaskFailedError) return error.result;
     throw error;
   });
@@ -113,9 +115,12 @@ function summaryOf({ id, state, executor, deadError, deadStack }: TaskInfo): Tas
 async function run({ agent, op, args }: Call): Promise<unknown> {
   const hub = hubs.get(agent)!;
   switch (op) {
-    case 'connect':
-      hubs.set(agent, await connect({ ...args, agent }));
+    case 'connect': {
+      const { timeoutMs, ...options } = args;
+      timeouts.set(agent, timeoutMs);
+      hubs.set(agent, await connect({ ...options, agent, publishTimeoutMs: timeoutMs }));
       return null;
+    }
     case 'close':
       return hub.close();
     case 'work': {
