@@ -1,12 +1,20 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
-import { describe, expect, test } from '@jest/globals';
+import { createServer as createTcpServer } from 'node:net';
+import { afterAll, describe, expect, test } from '@jest/globals';
 import type { ConnectOptions } from '../../../src/client/connect.ts';
 import { addressFromEnv, connect } from '../../../src/client/connect.ts';
+import { withEnvironment } from '../../../src/client/environment.ts';
 import { checkNodeVersion } from '../../../src/client/node-version.ts';
 import { unreachable } from '../../../src/client/unreachable.ts';
 import { HubError } from '../../../src/std/errors.ts';
+
+// For calls that must fail before they dial: if one dials after all, it reaches only this server.
+const server = createTcpServer((socket) => socket.destroy());
+await once(server.listen(0, '127.0.0.1'), 'listening');
+const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+afterAll(() => void server.close());
 
 describe('the address in the environment', () => {
   test.each([
@@ -19,8 +27,8 @@ describe('the address in the environment', () => {
     [{ AGENTHUB_BROKER_ADDR: '::1', AGENTHUB_BROKER_PORT: '6000' }, '[::1]:6000'],
     [{ AGENTHUB_BROKER_ADDR: '[::1]:7000' }, '[::1]:7000'],
     [{ AGENTHUB_BROKER_ADDR: '', AGENTHUB_BROKER_PORT: '' }, 'localhost:50051'],
-  ])('%j is %s', (env, address) => {
-    expect(addressFromEnv(env)).toBe(address);
+  ])('%j is %s', (env, expected) => {
+    expect(addressFromEnv(env)).toBe(expected);
   });
 
   test('with a port that is none is refused', () => {
@@ -30,17 +38,20 @@ describe('the address in the environment', () => {
   });
 });
 
-test.each(['', 'http://localhost:50051', 'HTTPS://hub.example'])(
-  '%j is no address to connect to',
-  async (address) => {
-    await expect(connect({ address })).rejects.toMatchObject({ code: 'invalid', field: 'address' });
+test.each(['', 'http://', 'HTTPS://'])(
+  'connect refuses an empty address and a URL of another protocol: %j',
+  async (scheme) => {
+    await expect(connect({ address: scheme && scheme + address })).rejects.toMatchObject({
+      code: 'invalid',
+      field: 'address',
+    });
   },
 );
 
 test('connect refuses an old Node before it dials', async () => {
   const { node } = process.versions;
   Object.defineProperty(process.versions, 'node', { value: '20.19.0' });
-  const connected = connect({ address: 'localhost:1', connectTimeoutMs: 0 });
+  const connected = connect({ address, connectTimeoutMs: 0 });
   Object.defineProperty(process.versions, 'node', { value: node });
   await expect(connected).rejects.toMatchObject({
     code: 'precondition',
@@ -53,22 +64,20 @@ test('Node versions are compared as numbers', () => {
 });
 
 test('an address alone is refused, and not taken for the default one', async () => {
-  await expect(connect('hub.example:50051' as ConnectOptions)).rejects.toMatchObject({
+  await expect(connect(address as ConnectOptions)).rejects.toMatchObject({
     code: 'invalid',
     message: expect.stringContaining('connect({ address:'),
   });
 });
 
-test.each(['::1', '[::1]'])('an IPv6 address without a port has the usual one: %s', async (address) => {
-  await expect(connect({ address, connectTimeoutMs: 0 })).rejects.toMatchObject({
-    message: expect.stringContaining('no broker at [::1]:50051: '),
-  });
+test.each(['::1', '[::1]'])('an IPv6 address without a port has the usual one: %s', (host) => {
+  expect(withEnvironment({ address: host }, {}).targets).toEqual(['[::1]:50051']);
 });
 
 test.each(['connectTimeoutMs', 'publishTimeoutMs'])(
   '%s must be a time: without one it would try for ever',
   async (field) => {
-    await expect(connect({ address: 'localhost:1', [field]: NaN })).rejects.toMatchObject({
+    await expect(connect({ address, [field]: NaN })).rejects.toMatchObject({
       code: 'invalid',
       field,
     });
@@ -79,21 +88,21 @@ test('certificates that can not be read are an error of connect, and of nothing 
   const tls = () => {
     throw new Error('no such file');
   };
-  await expect(connect({ address: 'localhost:1', tls })).rejects.toMatchObject({
+  await expect(connect({ address, tls })).rejects.toMatchObject({
     code: 'invalid',
-    message: "can't dial localhost:1: no such file",
+    message: `can't dial ${address}: no such file`,
   });
 });
 
 test.each([
-  ['a token', 'secret\ntext', "can't dial localhost:1: the token has characters that no token can have"],
+  ['a token', 'secret\ntext', `can't dial ${address}: the token has characters that no token can have`],
   [
     'a function',
     () => 'secret\ntext',
     "the token can't be had: the token has characters that no token can have",
   ],
 ])('a wrong token is an error of connect, which does not show it: %s', async (_what, token, message) => {
-  await expect(connect({ address: 'localhost:1', token, connectTimeoutMs: 0 })).rejects.toMatchObject({
+  await expect(connect({ address, token, connectTimeoutMs: 0 })).rejects.toMatchObject({
     message,
   });
 });
@@ -143,7 +152,7 @@ test.each<readonly string[]>([
 
 test('a key that is not that of the certificate is an error of who dials, which says so', async () => {
   const tls = { ca: 'no PEM', cert: 'nor this', key: 'nor that' };
-  await expect(connect({ address: 'localhost:1', tls })).rejects.toMatchObject({
+  await expect(connect({ address, tls })).rejects.toMatchObject({
     code: 'invalid',
     message: expect.stringContaining('check that all are PEM, and that the key is that of the certificate'),
   });
@@ -170,10 +179,10 @@ test.each([401, 403, 404])(
   async (status) => {
     const proxy = createServer((_request, response) => void response.writeHead(status).end());
     await once(proxy.listen(0, '127.0.0.1'), 'listening');
-    const address = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
-    await expect(connect({ address, connectTimeoutMs: 0 })).rejects.toMatchObject({
+    const proxyAddress = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    await expect(connect({ address: proxyAddress, connectTimeoutMs: 0 })).rejects.toMatchObject({
       code: 'unavailable',
-      message: expect.stringContaining(`no broker at ${address}: a proxy has answered`),
+      message: expect.stringContaining(`no broker at ${proxyAddress}: a proxy has answered`),
     });
     proxy.close();
   },
