@@ -6,7 +6,7 @@ import { decodeAnswer, decodeQuestion, encodeAnswer, encodeQuestion } from '../w
 import type { Bus, Heard } from './bus.ts';
 import type { RpcHandler, Peers } from './peers.ts';
 
-/** Largest request or answer; the rest of the 8 MiB is for the header. */
+/** The maximum size of a request or response. The rest of the 8 MiB is for the header. */
 const MAX_BYTES = 8 * 1024 * 1024 - 4096;
 const NOTHING = Buffer.alloc(0);
 
@@ -25,18 +25,18 @@ interface Asked {
   readonly done: (error: HubError | undefined, response: Buffer) => void;
 }
 
-/** Questions between brokers over a {@link Bus}, one message each way. If one is lost, the question times out. */
+/** RPC between brokers over a {@link Bus}, with one message each way. If either is lost, the call times out. */
 export class BusPeers implements Peers {
   private readonly options: BusPeersOptions;
   private readonly answerers = new Map<string, RpcHandler>();
   private readonly asked = new ChurnMap<number, Asked>();
   private readonly heard: readonly Heard[];
-  /** Identifies this start of the process, so that answers to a former one are ignored. */
+  /** Identifies this run of the process, so that responses to an earlier run are ignored. */
   private readonly start: number;
   private calls = 0;
   private stopped = false;
 
-  /** Starts listening for questions and answers. */
+  /** Subscribes to requests and responses. */
   constructor(options: BusPeersOptions) {
     const { self, bus, random } = options;
     this.options = options;
@@ -65,13 +65,13 @@ export class BusPeers implements Peers {
     if (error) return clock.soon(() => done(error, NOTHING));
     const timer = clock.after(timeoutMs, () => {
       this.asked.delete(call);
-      done(unavailable(`broker ${broker} did not answer within ${timeoutMs} ms; try again`), NOTHING);
+      done(unavailable(`broker ${broker} did not respond within ${timeoutMs} ms; try again`), NOTHING);
     });
     this.asked.set(call, { timer, done });
     bus.publish(`ask.${broker}`, encodeQuestion({ start, call }, self, question, request));
   }
 
-  /** Stops. Open questions fail with `unavailable`. */
+  /** Unsubscribes. Pending calls fail with `unavailable`. */
   stop(): void {
     this.stopped = true;
     for (const heard of this.heard) heard.stop();
@@ -79,13 +79,13 @@ export class BusPeers implements Peers {
     this.asked.clear();
     for (const { timer, done } of asked) {
       timer.cancel();
-      done(unavailable('this broker stops; ask another'), NOTHING);
+      done(unavailable('this broker is stopping; try another one'), NOTHING);
     }
   }
 
-  /** The error if a question can't be sent. */
+  /** Returns an error if the request can't be sent. */
   private refuses(broker: string, request: Uint8Array): HubError | undefined {
-    if (this.stopped) return unavailable('this broker stops; ask another');
+    if (this.stopped) return unavailable('this broker is stopping; try another one');
     if (!this.options.bus.connected) {
       return unavailable(`broker ${broker} can't be reached without a connection to NATS; try again`);
     }
@@ -104,7 +104,7 @@ export class BusPeers implements Peers {
     };
     const answerer = this.answerers.get(asked.question);
     if (!answerer) {
-      const message = `this broker can't answer "${asked.question}"; run the same version of AgentHub everywhere`;
+      const message = `this broker has no handler for "${asked.question}"; run the same version of AgentHub everywhere`;
       return answer(new HubError('unimplemented', message), NOTHING);
     }
     try {
@@ -117,7 +117,7 @@ export class BusPeers implements Peers {
   private answered(message: Buffer): void {
     const answer = this.read(message, decodeAnswer);
     const asked = answer?.start === this.start ? this.asked.get(answer.call) : undefined;
-    // Otherwise the answer came too late, or twice.
+    // The response is late, or a duplicate.
     if (!answer || !asked) return;
     this.asked.delete(answer.call);
     asked.timer.cancel();
@@ -141,6 +141,6 @@ function unavailable(message: string): HubError {
 function tooLong(what: string, bytes: number): HubError {
   return new HubError(
     'precondition',
-    `the ${what} has ${bytes} bytes, more than one message can carry; ask for less at a time`,
+    `the ${what} has ${bytes} bytes, more than one message can carry; request less at a time`,
   );
 }

@@ -5,8 +5,8 @@ export interface Heard {
 }
 
 /**
- * Messages between the brokers of one cluster that may be lost, but arrive in order and unchanged:
- * core NATS, or the simulation's network. Subjects are dot-separated words within the cluster.
+ * Publish/subscribe between the brokers of one cluster: core NATS, or the simulation's network. Messages may be lost,
+ * but arrive in order and unchanged. Subjects are dot-separated tokens, relative to the cluster's prefix.
  */
 export interface Bus {
   /** Whether there is a connection. */

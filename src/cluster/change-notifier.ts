@@ -2,7 +2,7 @@ import type { Clock } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import type { ClusterListener } from './cluster.ts';
 
-/** Tells a listener about changes, in a later turn of the event loop. Repeated changes are reported once. */
+/** Notifies a listener of changes in a later event-loop iteration. Repeated changes are coalesced. */
 export class ChangeNotifier {
   private readonly clock: Clock;
   private listener: ClusterListener | undefined;
@@ -19,8 +19,8 @@ export class ChangeNotifier {
   }
 
   /**
-   * Sets or removes the listener, and drops pending notices, except for {@link outgrown}: that comes once, and may come
-   * before the listener.
+   * Sets or removes the listener, and drops pending notifications, except for {@link levelExceeded}, which occurs only
+   * once and may precede the listener.
    */
   tell(listener: ClusterListener | undefined): void {
     this.listener = listener;

@@ -12,7 +12,7 @@ export interface Member {
   /** Unix milliseconds. */
   readonly joinedAt: number;
   readonly version: string;
-  /** The highest feature level that it speaks. */
+  /** The highest feature level that the broker supports. */
   readonly level: number;
   /** Whether it is being drained: it gets no shards and no new sessions. */
   readonly draining: boolean;
@@ -20,26 +20,26 @@ export interface Member {
   readonly pool: string;
 }
 
-/** What a broker reports in each pulse, besides the shards that it serves. */
+/** What a broker reports in each heartbeat, besides the shards that it serves. */
 export interface LoadReport {
-  /** 0 idle to 1 full, see `core/load.ts`. */
+  /** From 0 (idle) to 1 (full); see `core/placement/load.ts`. */
   readonly loadScore: number;
   readonly agents: number;
   readonly sessions: number;
   readonly tasksPerSecond: number;
-  /** Whether it is being drained, even if the store, where {@link Member} comes from, does not say so yet. */
+  /** Whether the broker is draining. This may be ahead of {@link Member.draining}, which comes from the store. */
   readonly draining?: boolean | undefined;
   /** Full mailboxes with the limit that they have reached; at most a thousand. */
   readonly full: readonly (readonly [shard: number, mailbox: string, limit: string])[];
   /** Number of agents' mailboxes with an attachment, by shard; shards without any are left out. */
   readonly recipients: readonly (readonly [shard: number, count: number])[];
-  /** The same for other namespaces than the default one; undefined if there are none. */
+  /** The same for namespaces other than the default one; undefined if there are none. */
   readonly recipientsOf?: readonly (readonly [shard: number, namespace: string, count: number])[] | undefined;
-  /** Figures of each namespace, at most a thousand; undefined if there is only the default one. */
+  /** The usage of each namespace, at most a thousand; undefined if there is only the default one. */
   readonly namespaces?: readonly NamespaceVitals[] | undefined;
 }
 
-/** Figures of a namespace at one broker; '' is the default namespace. */
+/** The usage of a namespace at one broker; '' is the default namespace. */
 export type NamespaceVitals = readonly [
   namespace: string,
   sessions: number,
@@ -48,7 +48,7 @@ export type NamespaceVitals = readonly [
   queuedBytes: number,
 ];
 
-/** Who serves a shard. */
+/** The broker that serves a shard, and its epoch. */
 export interface Claim {
   readonly broker: string;
   readonly epoch: Epoch;
@@ -69,41 +69,41 @@ export interface ClusterListener {
   layoutChanged(): void;
   /** The shard is now served by another broker, or by none. */
   claimChanged(shard: number): void;
-  /** A broker has joined, changed its description, or fallen silent. */
+  /** A broker has joined, changed its description, or stopped sending heartbeats. */
   membersChanged(): void;
   /**
-   * A shard that this broker serves is assigned to another one, which is ready to take over: write the last
-   * decisions, stop, and {@link Cluster.release} it.
+   * A shard that this broker serves is assigned to another broker, which is ready to take over. The listener must write
+   * its pending transitions, stop serving, and {@link Cluster.release} the shard.
    */
   wanted(shard: number, by: string): void;
   /**
-   * While this broker was not heard, the others have raised the cluster above its level. The log may now hold records
-   * that it can't read, so it must give up all shards and end with this error.
+   * While this broker was unreachable, the others raised the cluster's feature level above its own. The log may hold
+   * records that this broker can't read, so it must release all shards and exit with this error.
    */
   outgrown(error: HubError): void;
 }
 
 /**
- * Knows which brokers there are, which shard is assigned to whom, and who serves it. `local.ts` is a cluster of one;
- * `membership.ts` is one of many, over a {@link Bus} and a {@link Store}.
+ * Tracks the members of the cluster, the assignment of shards, and which broker serves each shard. `LocalCluster` is a
+ * cluster of one broker; `Membership` is a cluster of many, over a {@link Bus} and a {@link Store}.
  *
- * Safety does not depend on it: if two brokers both think that they own a shard, the shard's log keeps them apart.
+ * Safety does not depend on it: if two brokers both believe that they own a shard, the shard's log fences one of them.
  */
 export interface Cluster {
   /** This broker's id. */
   readonly self: string;
   /**
-   * The feature level that all brokers have reached, which never sinks. Records that an older version can't read are
-   * written only from their level on.
+   * The feature level that all brokers support. It never decreases. A record that older versions can't read is written
+   * only once the cluster has reached the record's feature level.
    */
   readonly level: number;
   /** All live brokers, including this one, ordered by id. */
   members(): readonly Member[];
   isLive(broker: string): boolean;
   /**
-   * Since when every pulse of this broker has come back to it in time, which means that the others have heard it,
-   * too. `Infinity` if the last one is overdue, as after the process was suspended; `-Infinity` if there are no
-   * others.
+   * Since when this broker has received each of its own heartbeats in time, which means that the other brokers have
+   * received them, too. `Infinity` if the last one is overdue, as after the process was suspended; `-Infinity` if there
+   * are no other brokers.
    */
   heardSince(): number;
   /** The latest report of a live broker; `undefined` if there is none yet. */
@@ -111,8 +111,8 @@ export interface Cluster {
   /** The pools and the placement rules, as far as this broker knows; `undefined`: one pool and no rules. */
   layout(): Layout | undefined;
   /**
-   * Replaces the placement rules, if their version is still the current one; the new rules get the next version.
-   * `done` is called once, asynchronously: with `aborted` if somebody else has changed the rules in the meantime.
+   * Replaces the placement rules, if their version is still the current one; the new rules get the next version. `done`
+   * is called once, asynchronously: with `aborted` if the rules were changed concurrently.
    */
   place(rules: PlacementRules, done: (error: HubError | undefined) => void): void;
   /** The broker that the shard is assigned to, as far as this broker knows. */
@@ -120,9 +120,9 @@ export interface Cluster {
   /** The live broker that serves the shard; if several claim it, the one with the highest epoch. */
   claim(shard: number): Claim | undefined;
   /**
-   * Asks for a shard whose log this broker has read. If another live broker serves it, that one is asked to release
-   * it first. When the shard is free and the store confirms that it is assigned to this broker, calls `granted` with
-   * the revision of the assignment. Keeps trying until `cancel`.
+   * Acquires a shard whose log this broker has read. If another live broker serves the shard, that broker is asked to
+   * release it first. When the shard is free and the store confirms that it is assigned to this broker, calls `granted`
+   * with the revision of the assignment. Retries until `cancel`.
    */
   acquire(shard: number, granted: (revision: number) => void): { cancel(): void };
   /** Announces that this broker serves the shard from now on. */
@@ -136,12 +136,12 @@ export interface Cluster {
    * once, with an error if the shard could not be assigned.
    */
   move(shard: number, broker: string, done: (error: HubError | undefined) => void): void;
-  /** The broker that the shard is pinned to, even if that one can't have it now. */
+  /** The broker that the shard is pinned to, even if that broker can't own it at present. */
   pinned(shard: number): string | undefined;
   /** Undoes the pin of {@link move}, so that the shard may be assigned to any broker again. */
   unpin(shard: number, done: (error: HubError | undefined) => void): void;
   /** Joins the cluster. `joined` is called when the members and the assignment are known. */
   start(listener: ClusterListener, joined: (error: HubError | undefined) => void): void;
-  /** Leaves the cluster, so that the others don't have to wait until this broker counts as dead. */
+  /** Leaves the cluster, so that the other brokers don't have to wait for the failure detector. */
   stop(left: () => void): void;
 }

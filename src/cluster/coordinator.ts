@@ -16,9 +16,9 @@ export interface ProposerOptions {
 }
 
 /**
- * Keeps the documents up to date: removes those of dead brokers, restores the layout, assigns shards to live ones, and
- * records the feature level that all of them speak. Only the broker that has been live for longest does this. If two believe that they
- * are the one, compare-and-set lets only one of them write.
+ * Maintains the cluster's documents: removes those of dead brokers, restores the layout, assigns shards to live
+ * brokers, and records the feature level that all of them support. Only the oldest live member does this. If two
+ * brokers both believe that they are the oldest, compare-and-set lets only one of them write.
  */
 export class Coordinator {
   private readonly options: ProposerOptions;
@@ -31,12 +31,12 @@ export class Coordinator {
     this.options = options;
   }
 
-  /** Does whatever is due. Call it after every change, and regularly. */
+  /** Makes the updates that are due. Call it after every change, and periodically. */
   consider(): void {
     const { self, documents, isLive } = this.options;
     if (this.stopped || !documents.ready) return;
     const members = [...documents.members.values()].map(({ member }) => member);
-    // A broker below the cluster's level is about to end.
+    // A broker below the cluster's feature level is about to exit.
     const able = members.filter(({ id, level }) => isLive(id) && level >= documents.level);
     const live = able.sort(longestFirst);
     if (live[0]?.id !== self) return;
@@ -65,13 +65,14 @@ export class Coordinator {
       logger.debug({ error: error.message }, 'the assignment was not written');
       documents.refresh((unread) => {
         this.proposing = false;
-        // Whoever wrote first may have known more, or less. After other errors, the next regular call is soon enough.
+        // After a conflict, start over from the other writer's assignment. Other errors wait for the next periodic
+        // call.
         if (!unread && error.code === 'conflict') this.consider();
       });
     });
   }
 
-  /** Records the level that all brokers speak. From then on, records may be written that older versions can't read. */
+  /** Records the feature level that all brokers support, which permits records that older versions can't read. */
   private raise(members: readonly Member[]): void {
     const { documents, logger, isLive } = this.options;
     const level = Math.min(...members.map((member) => member.level));
@@ -81,8 +82,8 @@ export class Coordinator {
       this.raising = false;
       const reached = { clusterLevel: level };
       if (error)
-        logger.debug({ ...reached, error: error.message }, 'the level of the cluster was not raised');
-      else logger.info(reached, 'all brokers speak this level: there is no way back to versions below it');
+        logger.debug({ ...reached, error: error.message }, 'the feature level of the cluster was not raised');
+      else logger.info(reached, 'all brokers support this feature level; older versions can no longer join');
     });
   }
 

@@ -8,15 +8,15 @@ import { readPulse, writePulse } from '../wire/documents/cluster-documents.ts';
 import type { Bus, Heard } from './bus.ts';
 import type { Claim, LoadReport } from './cluster.ts';
 
-/** The {@link Bus} subject of all pulses. */
+/** The {@link Bus} subject of all heartbeats. */
 const PULSE = 'pulse';
-/** Checks for silent brokers per pulse. */
+/** Checks for silent brokers per heartbeat interval. */
 const LOOKS = 4;
-/** Own pulses that a broker may miss before it stops judging others. */
+/** How many of its own heartbeats a broker may miss before it stops declaring others dead. */
 const OWN_MISSED = 2;
-/** How many own pulses are remembered until they come back. */
+/** How many own heartbeats are remembered until they are received back. */
 const SENT = 64;
-/** How long dead brokers are remembered, so that a late pulse does not revive them. */
+/** How long dead brokers are remembered, so that a late heartbeat does not revive them. */
 const FORGET_MS = 600_000;
 
 /** Options of {@link FailureDetector}. */
@@ -25,17 +25,17 @@ export interface PulsesOptions {
   readonly bus: Bus;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Interval between pulses, in milliseconds. */
+  /** The heartbeat interval, in milliseconds. */
   readonly pulseMs: number;
   /** Silence after which a broker counts as dead, in milliseconds. */
   readonly deadAfterMs: number;
-  /** What this broker reports in each pulse. */
+  /** What this broker reports in each heartbeat. */
   readonly vitals: () => LoadReport;
   /** Called when the shard has another best claim, or none. */
   readonly claimChanged: (shard: number) => void;
   /** Called when a broker has become live or dead. */
   readonly lifeChanged: (broker: string) => void;
-  /** Called when this broker hears itself again, and may judge others. */
+  /** Called when this broker receives its own heartbeats again, and so may declare others dead. */
   readonly hearingAgain: () => void;
 }
 
@@ -43,17 +43,17 @@ interface Peer {
   readonly id: string;
   live: boolean;
   heardAt: number;
-  /** Number of the last pulse; 0: none yet. */
+  /** The number of the last heartbeat; 0: none yet. */
   n: number;
   claims: ReadonlyMap<number, Epoch>;
   vitals: LoadReport | undefined;
 }
 
 /**
- * Knows which brokers are live and which shards they serve, from the pulses of all brokers.
+ * Tracks which brokers are live and which shards they serve, from the heartbeats of all brokers.
  *
- * A broker that does not hear its own pulses does not judge others: it may be cut off, or have slept. When it hears
- * itself again, all others get the full time to be heard.
+ * A broker that does not receive its own heartbeats declares no other broker dead: it may be partitioned, or have been
+ * suspended. When it receives them again, the timeouts of all other brokers restart.
  */
 export class FailureDetector {
   private readonly options: PulsesOptions;
@@ -64,9 +64,9 @@ export class FailureDetector {
   private subscription: Heard | undefined;
   private timer: Timer | undefined;
   private ownHeardAt = -Infinity;
-  /** When own pulses that have not come back yet were sent, by number. */
+  /** The send times of own heartbeats that have not been received back yet, by number. */
   private readonly sent = new Map<number, number>();
-  /** When the last own pulse that came back was sent, and since when none was late. */
+  /** The send time of the last own heartbeat that was received back, and since when none has been late. */
   private confirmedAt = -Infinity;
   private unbrokenSince = Infinity;
   private n = 0;
@@ -90,7 +90,7 @@ export class FailureDetector {
     this.beat(0);
   }
 
-  /** Tells the others that this broker leaves, and sends no more pulses. */
+  /** Announces that this broker leaves, and stops sending heartbeats. */
   stop(): void {
     if (this.stopped) return;
     this.own.clear();
@@ -100,12 +100,12 @@ export class FailureDetector {
     this.timer?.cancel();
   }
 
-  /** Whether this broker hears its own pulses, and so may judge others. */
+  /** Whether this broker receives its own heartbeats, and so may declare others dead. */
   get hearing(): boolean {
     return this.inTime(this.options.clock.now() - this.ownHeardAt);
   }
 
-  /** See `Cluster.heardSince`. */
+  /** See `Cluster.reachableSince`. */
   get heardSince(): number {
     return this.inTime(this.options.clock.now() - this.confirmedAt) ? this.unbrokenSince : Infinity;
   }
@@ -128,7 +128,7 @@ export class FailureDetector {
     return this.best.keys();
   }
 
-  /** Whether all live brokers have said what they serve. */
+  /** Whether the claims of all live brokers are known. */
   get complete(): boolean {
     for (const { id, live, n } of this.peers.values()) {
       if (live && n === 0 && id !== this.options.self) return false;
@@ -153,7 +153,7 @@ export class FailureDetector {
     this.tell();
   }
 
-  /** Adds a broker that the store knows. It counts as live until it has had time to be heard. */
+  /** Adds a broker that is listed in the store. It counts as live until its first heartbeat is overdue. */
   expect(broker: string): void {
     if (this.peers.has(broker)) return;
     const heardAt = this.options.clock.now();
@@ -161,7 +161,7 @@ export class FailureDetector {
     this.options.lifeChanged(broker);
   }
 
-  /** Sends an extra pulse at the end of this turn of the event loop. */
+  /** Sends an extra heartbeat at the end of this event-loop iteration. */
   tell(): void {
     if (this.telling || this.stopped) return;
     this.telling = true;
@@ -193,7 +193,7 @@ export class FailureDetector {
     try {
       pulse = readPulse(bytes);
     } catch (error) {
-      logger.debug({ error: toHubError(error).message }, 'a pulse that is none was ignored');
+      logger.debug({ error: toHubError(error).message }, 'ignored a malformed heartbeat');
       return;
     }
     const now = clock.now();
@@ -211,7 +211,7 @@ export class FailureDetector {
     this.options.hearingAgain();
   }
 
-  /** A pulse that comes back proves that this broker was heard when it sent it, not when it came back. */
+  /** An own heartbeat that is received back proves that this broker was reachable when it was sent, not now. */
   private confirm(n: number, now: number): void {
     const at = this.sent.get(n);
     if (at === undefined) return;
@@ -227,7 +227,7 @@ export class FailureDetector {
       this.peers.set(id, peer);
     }
     if (n <= peer.n) return;
-    // Answer a newcomer at once, so that it soon knows who serves what.
+    // Reply to a new member at once, so that it learns the claims quickly.
     if (peer.n === 0) this.tell();
     peer.n = n;
     peer.heardAt = now;
@@ -250,7 +250,10 @@ export class FailureDetector {
       if (!peer.live) {
         if (silence > FORGET_MS) this.peers.delete(peer.id);
       } else if (silence > deadAfterMs) {
-        logger.warn({ broker: peer.id, silentMs: Math.round(silence) }, 'a broker is not heard any more');
+        logger.warn(
+          { broker: peer.id, silentMs: Math.round(silence) },
+          'a broker has stopped sending heartbeats',
+        );
         this.lose(peer);
       }
     }

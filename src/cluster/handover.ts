@@ -7,10 +7,7 @@ import type { Bus, Heard } from './bus.ts';
 import type { MetadataCache } from './metadata-cache.ts';
 import type { FailureDetector } from './failure-detector.ts';
 
-/**
- * Pause between two requests to the broker that serves a shard, and between two reads of the assignment, in
- * milliseconds.
- */
+/** The interval between hand-over requests to a shard's owner, and between reads of the assignment, in milliseconds. */
 const ASK_MS = 250;
 
 /** Options of a {@link Handover}. */
@@ -33,13 +30,13 @@ interface Acquisition {
 }
 
 /**
- * Moves a shard from one live broker to another. The new owner asks the current one until that has released the
- * shard, and then checks in the store that the shard is still assigned to it.
+ * Moves a shard from one live broker to another. The new owner repeats its request until the current owner has released
+ * the shard, and then checks in the store that the shard is still assigned to it.
  */
 export class Handover {
   private readonly options: HandoverOptions;
   private readonly acquisitions = new Set<Acquisition>();
-  /** Shards served here whose next owner the listener was told, with that owner. */
+  /** Local shards whose hand-over was reported to the listener, each with its next owner. */
   private readonly told = new Map<number, string>();
   private subscription: Heard | undefined;
 
@@ -78,7 +75,7 @@ export class Handover {
     }
   }
 
-  /** Called when this broker begins or stops to serve the shard. */
+  /** Called when this broker starts or stops serving the shard. */
   reset(shard: number): void {
     this.told.delete(shard);
   }
@@ -135,7 +132,7 @@ export class Handover {
     try {
       want = readWant(bytes);
     } catch (error) {
-      logger.debug({ error: toHubError(error).message }, 'a want that is none was ignored');
+      logger.debug({ error: toHubError(error).message }, 'ignored a malformed hand-over request');
       return;
     }
     if (want.revision <= documents.revision) return this.consider(want);
@@ -146,7 +143,7 @@ export class Handover {
 
   private consider({ shard, by }: Want): void {
     const { self, documents, pulses, wanted } = this.options;
-    // The other broker has missed the pulse that said so.
+    // The requester has missed the heartbeat that announced the release, so send another.
     if (!pulses.serves(shard)) return pulses.tell();
     if (by === self || documents.assignment.owners[shard] !== by || this.told.get(shard) === by) return;
     this.told.set(shard, by);

@@ -3,45 +3,43 @@ import { ByteWriter } from '../wire/codec/bytes.ts';
 import type { LinkHead, LinkName, LinkRole } from '../wire/peer/link-frame.ts';
 import { LinkKind, setLinkCounts, writeLinkHead } from '../wire/peer/link-frame.ts';
 
-/** How often links check themselves, in milliseconds. They measure time in such turns. */
+/** The interval of a link's periodic checks, in milliseconds. Links measure time in these ticks. */
 export const TURN_MS = 250;
-/** Turns without progress after which unacknowledged data causes a ping, and between two pings. */
+/** Ticks without an acknowledgement after which outstanding data causes a ping, and between two pings. */
 const PING_TURNS = 2;
-/** Turns of silence after which each side pings the other. */
+/** Ticks of silence after which each side pings the other. */
 const IDLE_TURNS: Readonly<Record<LinkRole, number>> = { edge: 4, owner: 12 };
 /** Unanswered pings in a row after which a link is closed. */
 const MAX_PINGS = 3;
-/**
- * How long an acknowledgement waits for a frame that can carry it, in milliseconds, and how many bytes end the wait.
- */
+/** How long an acknowledgement waits to be piggybacked on a frame, in milliseconds, and how many bytes end the wait. */
 const ACK_MS = 20;
 const ACK_BYTES = 1024 * 1024;
-/** Data is sent at the end of the event loop's turn, or at once beyond this size. */
+/** Data is sent at the end of the event-loop iteration, or immediately beyond this size. */
 const FLUSH_BYTES = 256 * 1024;
 
 /**
- * One end of a channel between two brokers. While the link is open, everything written at one end arrives at the
- * other in order and exactly once. If anything is lost, both ends close, and the edge opens a new link, which starts
- * without any state.
+ * One end of a channel between two brokers. While the link is open, everything written at one end arrives at the other
+ * in order and exactly once. If anything is lost, both ends close, and the gateway broker (role `edge`) opens a new
+ * link, which starts without any state.
  */
 export interface Link {
   readonly peer: string;
-  /** Write operations here, and call {@link touch} after each. The receiver never gets half of one. */
+  /** Write operations here, and call {@link touch} after each. An operation is never split between frames. */
   readonly writer: ByteWriter;
   /**
-   * False while too much is unacknowledged: write only small things then. `LinkListener.drained` tells when it is
-   * true again.
+   * False while too much is unacknowledged: write only small operations then. `LinkListener.drained` is called when it
+   * is true again.
    */
   readonly ready: boolean;
-  /** Call after writing an operation. Everything written in a turn of the event loop is sent at its end. */
+  /** Call after writing an operation. Everything written in an event-loop iteration is sent at its end. */
   touch(): void;
-  /** Sends what was written, and closes both ends. The edge opens another link if one is wanted. */
+  /** Sends what was written, and closes both ends. The gateway broker opens another link if it still needs one. */
   close(): void;
 }
 
 /** Receives the events of links, one after the other, and never during a call to a link. */
 export interface LinkListener {
-  /** A new link is open; the other end knows nothing yet. */
+  /** A new link is open. The other end has no state for it yet. */
   opened(link: Link): void;
   /**
    * Operations of the other end have arrived in `bytes[start, end)`, which the receiver owns. If this throws, the
@@ -61,7 +59,7 @@ export interface ChannelOptions {
   readonly role: LinkRole;
   readonly name: LinkName;
   readonly clock: Clock;
-  /** Most unacknowledged bytes before {@link Link.ready} turns false. */
+  /** The maximum number of unacknowledged bytes before {@link Link.ready} turns false. */
   readonly creditBytes: number;
   readonly send: (message: Buffer) => void;
   readonly listener: LinkListener;
@@ -69,7 +67,7 @@ export interface ChannelOptions {
   readonly ended: (problem: string | undefined) => void;
 }
 
-/** Implements one end of a link. {@link Links} calls `turn` regularly. */
+/** Implements one end of a link. {@link Links} calls `tick` periodically. */
 export class Channel implements Link {
   readonly peer: string;
   /** Role of this broker on the link. */
@@ -77,7 +75,7 @@ export class Channel implements Link {
   readonly name: LinkName;
   readonly writer = new ByteWriter(4 * 1024);
   state: 'opening' | 'open' | 'closed' = 'opening';
-  /** Turns since the link was created. */
+  /** Ticks since the link was created. */
   age = 0;
   private readonly options: ChannelOptions;
   private readonly headBytes: number;
@@ -99,7 +97,7 @@ export class Channel implements Link {
   private ackTimer = false;
 
   private heardAt = 0;
-  /** Turn of the last acknowledgement, or of the first unacknowledged frame if that was later. */
+  /** The tick of the last acknowledgement, or of the first unacknowledged frame if that was later. */
   private progressAt = 0;
   private pingedAt = 0;
   /** Pings since the last message from the other end. */
@@ -140,7 +138,7 @@ export class Channel implements Link {
     if (opened) this.options.clock.soon(() => this.options.listener.closed(this));
   }
 
-  /** Closes the link like {@link close}, without telling the listener. */
+  /** Closes the link like {@link close}, without notifying the listener. */
   shut(): void {
     if (this.state === 'closed') return;
     this.flush();
@@ -191,7 +189,7 @@ export class Channel implements Link {
     this.tellDrained();
   }
 
-  /** Asks the other end for an answer, to find lost frames sooner. */
+  /** Requests an acknowledgement, to detect lost frames sooner. */
   ping(): void {
     if (this.state === 'opening' && this.role === 'edge') this.say(LinkKind.open);
     if (this.state !== 'open') return;
@@ -200,7 +198,7 @@ export class Channel implements Link {
     this.say(LinkKind.ping);
   }
 
-  /** Called every {@link TURN_MS}. */
+  /** Called every {@link TICK_MS}. */
   turn(): void {
     this.age++;
     if (this.age - this.pingedAt < PING_TURNS) return;
@@ -211,11 +209,11 @@ export class Channel implements Link {
     const stuck = this.unacknowledged > 0 && this.age - this.progressAt >= PING_TURNS;
     const idle = this.age - this.heardAt >= IDLE_TURNS[this.role];
     if (!stuck && !idle && this.pings === 0) return;
-    if (this.pings >= MAX_PINGS) this.fail('the other broker does not answer');
+    if (this.pings >= MAX_PINGS) this.fail('the other broker does not respond');
     else this.ping();
   }
 
-  /** Closes the link without telling the other end. */
+  /** Closes the link without notifying the other end. */
   end(problem: string): void {
     if (this.state === 'closed') return;
     const opened = this.state === 'open';

@@ -11,7 +11,7 @@ import { Channel, TURN_MS } from './link.ts';
 const CREDIT_BYTES = 8 * 1024 * 1024;
 /** Back-off before a closed link is replaced. */
 const REOPEN = { initialMs: 50, maxMs: 2_000 };
-/** Turns after which a link counts as stable, and the back-off starts over. */
+/** Ticks after which a link counts as stable, and the back-off is reset. */
 const GOOD_TURNS = 8;
 
 /** Options of {@link Links}. */
@@ -26,20 +26,20 @@ export interface LinksOptions {
   readonly creditBytes?: number;
 }
 
-/** A broker to which this one, as the edge, wants a link. */
+/** A broker to which this one, as the gateway, maintains a link. */
 interface Wanted {
   channel: Channel | undefined;
-  /** Links in a row that closed early. */
+  /** Consecutive links that closed before they were stable. */
   failures: number;
   reopening: Timer | undefined;
 }
 
 /**
- * All links of this broker, over a {@link Bus}. There are at most two with each other broker: one that this broker
- * has opened as the edge, and one on which it is the owner.
+ * All links of this broker, over a {@link Bus}. There are at most two with each other broker: one that this broker has
+ * opened as the gateway (role `edge`), and one on which it is the owner.
  *
  * Every message names its link and the role of its sender. Messages of an unknown link are answered with `close`, so
- * that a restarted broker is noticed at once.
+ * that a restarted broker is detected at once.
  */
 export class Links {
   private readonly options: LinksOptions;
@@ -47,7 +47,7 @@ export class Links {
   private readonly start: number;
   private opened = 0;
   private readonly wanted = new Map<string, Wanted>();
-  /** Links on which this broker is the owner, by edge. */
+  /** Links on which this broker is the owner, by gateway broker. */
   private readonly accepted = new Map<string, Channel>();
   private readonly head = new LinkHead();
   private readonly heard: Heard;
@@ -72,7 +72,7 @@ export class Links {
     return this.channels().filter(({ state }) => state === 'open').length;
   }
 
-  /** Opens a link on which this broker is the edge, and replaces it whenever it closes. */
+  /** Opens a link on which this broker is the gateway, and replaces it whenever it closes. */
   want(peer: string): void {
     if (this.stopped || this.wanted.has(peer)) return;
     const wanted: Wanted = { channel: undefined, failures: 0, reopening: undefined };
@@ -80,7 +80,7 @@ export class Links {
     this.openTo(peer, wanted);
   }
 
-  /** Closes the link that {@link want} has opened. */
+  /** Closes the link that {@link connect} has opened. */
   unwant(peer: string): void {
     this.forget(peer)?.close();
   }
@@ -95,7 +95,7 @@ export class Links {
     for (const channel of [...this.accepted.values()]) channel.shut();
   }
 
-  // ── Edge: links that this broker opens ───────────────────────────────────────────────────────
+  // Gateway role: links that this broker opens
 
   private openTo(peer: string, wanted: Wanted): void {
     wanted.reopening = undefined;
@@ -118,17 +118,17 @@ export class Links {
     return wanted?.channel;
   }
 
-  // ── Owner: links that others open ────────────────────────────────────────────────────────────
+  // Owner role: links that other brokers open
 
   private accept(head: LinkHead): void {
     const { sender, start, number } = head;
     const known = this.accepted.get(sender);
     if (known?.name.start === start && known.name.number >= number) {
-      // The message came twice, or late.
+      // The message is a duplicate, or late.
       if (known.name.number === number) known.say(LinkKind.opened);
       return;
     }
-    known?.end('the other broker opened another');
+    known?.end('the other broker opened a new link');
     const channel = this.make(sender, 'owner', { start, number }, () => {
       if (this.accepted.get(sender) === channel) this.accepted.delete(sender);
     });
@@ -137,7 +137,7 @@ export class Links {
     channel.open();
   }
 
-  // ── Both ─────────────────────────────────────────────────────────────────────────────────────
+  // Both roles
 
   private make(peer: string, role: LinkRole, name: LinkName, ended: () => void): Channel {
     const { self, clock, bus, logger, creditBytes = CREDIT_BYTES } = this.options;
@@ -187,7 +187,7 @@ export class Links {
     for (const channel of this.channels()) channel.turn();
   }
 
-  /** Frames sent without a connection are lost; pings find out at once. */
+  /** Frames that were sent while disconnected are lost. A ping detects that at once. */
   private reconnected(): void {
     for (const channel of this.channels()) channel.ping();
   }

@@ -42,7 +42,7 @@ export class LocalCluster implements Cluster {
   }
 
   place(_rules: PlacementRules, done: (error: HubError) => void): void {
-    const error = 'this broker is on its own: all mailboxes are placed here; placement needs a cluster';
+    const error = 'this broker is standalone and holds all mailboxes; placement needs a cluster';
     this.clock.soon(() => done(new HubError('precondition', error)));
   }
 
@@ -70,7 +70,7 @@ export class LocalCluster implements Cluster {
   drain(): void {}
 
   move(_shard: number, _broker: string, done: (error: HubError) => void): void {
-    done(new HubError('precondition', 'this broker is on its own: its shards can not be moved'));
+    done(new HubError('precondition', 'this broker is standalone: its shards cannot be moved'));
   }
 
   pinned(): undefined {

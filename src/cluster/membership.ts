@@ -17,7 +17,7 @@ import { FailureDetector } from './failure-detector.ts';
 import { Registration } from './registration.ts';
 import type { Store } from './store.ts';
 
-/** How a broker takes part in a cluster. */
+/** Options of {@link Membership}. */
 export interface MembershipOptions {
   readonly bus: Bus;
   readonly store: Store;
@@ -32,11 +32,11 @@ export interface MembershipOptions {
   readonly pool?: string;
   /** Shards of that pool, if this is its first broker. Default: as many as the default pool has. */
   readonly poolShards?: number;
-  /** What this broker reports in each pulse. */
+  /** What this broker reports in each heartbeat. */
   readonly vitals: () => LoadReport;
-  /** Interval between pulses, in milliseconds. Default: 500. */
+  /** The heartbeat interval, in milliseconds. Default: 500. */
   readonly pulseMs?: number;
-  /** Silence after which a broker counts as dead, in milliseconds; at least three pulses. Default: 1750. */
+  /** Silence after which a broker counts as dead, in milliseconds; at least three heartbeats. Default: 1750. */
   readonly deadAfterMs?: number;
 }
 
@@ -72,7 +72,7 @@ export class Membership implements Cluster {
   private timer: Timer | undefined;
   private complainedAt: number;
 
-  /** @throws HubError `invalid` if the id can't be part of a subject, or the times make no sense. */
+  /** @throws HubError `invalid` if the id can't be part of a subject, or `deadAfterMs` is too short. */
   constructor(options: MembershipOptions) {
     const { bus, store, clock, random, logger, member, shards, vitals } = options;
     const { pulseMs = 500, deadAfterMs = 1750, pool = DEFAULT_POOL } = options;
@@ -85,7 +85,7 @@ export class Membership implements Cluster {
     if (deadAfterMs < 3 * pulseMs) {
       throw new HubError(
         'invalid',
-        `a broker can't be dead after ${deadAfterMs} ms with ${pulseMs} ms pulses`,
+        `deadAfterMs (${deadAfterMs}) must be at least three heartbeat intervals of ${pulseMs} ms`,
       );
     }
     this.self = member.id;
@@ -181,7 +181,7 @@ export class Membership implements Cluster {
   place(rules: PlacementRules, done: (error: HubError | undefined) => void): void {
     const { version } = this.documents.layout.rules;
     const late = (cause?: HubError): HubError =>
-      new HubError('aborted', 'the placement rules were changed meanwhile; read them again', { cause });
+      new HubError('aborted', 'the placement rules were changed concurrently; read them again', { cause });
     if (rules.version !== version) return void this.clock.soon(() => done(late()));
     this.documents.place({ ...rules, version: version + 1 }, (error) =>
       done(error?.code === 'conflict' ? late(error) : error),
@@ -228,7 +228,7 @@ export class Membership implements Cluster {
    *
    * `done` is called once, asynchronously: when the assignment is written, which the brokers then follow; or with
    * `invalid` (no such shard), `not_found` (no such broker), `precondition` (the broker is draining, or in another
-   * pool), `unavailable` (it may have been written; ask again) or `aborted` (others keep changing the assignment).
+   * pool), `unavailable` (it may have been written; retry) or `aborted` (too many concurrent changes).
    */
   move(shard: number, broker: string, done: (error: HubError | undefined) => void): void {
     this.pins.move(shard, broker, done);
@@ -239,7 +239,7 @@ export class Membership implements Cluster {
   }
 
   start(listener: ClusterListener, joined: (error: HubError | undefined) => void): void {
-    if (this.phase !== 'new') throw new HubError('internal', 'a membership is started once');
+    if (this.phase !== 'new') throw new HubError('internal', 'a membership can be started only once');
     this.phase = 'joining';
     this.listener = listener;
     this.joined = joined;
@@ -269,7 +269,7 @@ export class Membership implements Cluster {
       bound.cancel();
       this.registration.stop();
       this.clock.soon(() => {
-        waiting?.(new HubError('cancelled', 'the broker stops before it has joined the cluster'));
+        waiting?.(new HubError('cancelled', 'the broker stopped before it joined the cluster'));
         left();
       });
     };
@@ -292,7 +292,7 @@ export class Membership implements Cluster {
     });
   }
 
-  /** Does whatever has become due. Called after every change, and with each pulse. */
+  /** Advances joining and coordination. Called after every change, and once per heartbeat interval. */
   private look(): void {
     if (this.phase !== 'joining' && this.phase !== 'joined') return;
     if (this.documents.ready && !this.hasPool) this.addPool();
@@ -323,9 +323,9 @@ export class Membership implements Cluster {
   private missing(): string | undefined {
     const { bus } = this.options;
     if (!this.documents.ready) return 'the store';
-    if (!this.registration.current) return 'the store to take this broker in';
-    if (!this.pulses.hearing) return bus.connected ? 'its own pulse' : 'a connection to the bus';
-    if (!this.hasPool) return `the store to take the pool ${this.pool} in`;
+    if (!this.registration.current) return 'the store to register this broker';
+    if (!this.pulses.hearing) return bus.connected ? 'its own heartbeat' : 'a connection to the bus';
+    if (!this.hasPool) return `the store to register the pool ${this.pool}`;
     return this.documents.revision === 0 ? 'an assignment of shards' : undefined;
   }
 
@@ -333,7 +333,7 @@ export class Membership implements Cluster {
     return this.documents.layout.pools.some(({ name }) => name === this.pool);
   }
 
-  /** Adds the pool if this is its first broker. If another one was faster, the watch will say so. */
+  /** Registers the pool if this is its first broker. If another broker was faster, the watch reports the pool. */
   private addPool(): void {
     if (this.adding) return;
     this.adding = true;
@@ -341,7 +341,7 @@ export class Membership implements Cluster {
     this.documents.addPool(this.pool, poolShards, (error) => {
       this.adding = false;
       if (!error) return this.look();
-      this.options.logger.debug({ error: error.message }, 'the pool was not made yet');
+      this.options.logger.debug({ error: error.message }, 'the pool is not registered yet');
       if (error.code === 'exhausted') this.refused(error);
     });
   }
@@ -371,7 +371,7 @@ export class Membership implements Cluster {
   }
 
   /**
-   * Ends the membership if the cluster was raised above this broker's level: the log may hold records that it can't
+   * Ends the membership if the cluster's feature level exceeds this broker's: the log may hold records that it can't
    * read.
    */
   private checkLevel(): void {
@@ -379,7 +379,7 @@ export class Membership implements Cluster {
     if (this.documents.level <= level || this.phase === 'stopped') return;
     const error = new HubError(
       'precondition',
-      `the cluster has been raised to level ${this.documents.level}, and version ${version} speaks ${level}: run a ` +
+      `the cluster has been raised to feature level ${this.documents.level}, but version ${version} supports ${level}: run a ` +
         'version that is not older than those that were in the cluster',
     );
     if (this.phase === 'joining') this.refused(error);

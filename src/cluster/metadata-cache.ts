@@ -42,9 +42,7 @@ export interface DocumentsListener {
   ready(): void;
 }
 
-/**
- * The contents of the store, as far as this broker knows them: the members, the assignment, the layout and the level.
- */
+/** This broker's copy of the store: the members, the assignment, the layout and the feature level. */
 export class MetadataCache {
   readonly members = new Map<string, { readonly member: Member; readonly revision: number }>();
   assignment: Assignment = UNASSIGNED;
@@ -56,10 +54,10 @@ export class MetadataCache {
   layout: Layout;
   /** Revisions of the pools and of the rules; 0 if there are none. */
   private readonly revisions = { [POOLS]: 0, [PLACEMENT]: 0 };
-  /** Those of the two that the store has lost, or has only an older version of. */
+  /** The layout documents that the store has lost, or has only an older version of. */
   private readonly missing = new Set<LayoutKey>();
   private restoring = false;
-  /** The level of the cluster, which all of its brokers speak; 0: not known yet. */
+  /** The cluster's feature level, which all of its brokers support; 0: not known yet. */
   level = 0;
   private levelRevision = 0;
   private readonly store: Store;
@@ -100,7 +98,7 @@ export class MetadataCache {
     if (!this.reading) this.read();
   }
 
-  /** Writes an assignment, unless somebody else has replaced the one that is known here. */
+  /** Writes an assignment. Fails with `conflict` if the cached one is out of date. */
   propose(assignment: Assignment, done: (error: HubError | undefined) => void): void {
     this.store.put(ASSIGNMENT, writeAssignment(assignment), this.revision, (error, revision) => {
       if (!error && revision > this.revision) {
@@ -111,7 +109,7 @@ export class MetadataCache {
     });
   }
 
-  /** Adds a pool, unless somebody else has changed the pools in the meantime. */
+  /** Adds a pool. Fails with `conflict` if the cached pools are out of date. */
   addPool(name: string, shards: number, done: (error: HubError | undefined) => void): void {
     let pools: Pools;
     try {
@@ -122,7 +120,7 @@ export class MetadataCache {
     this.putPools(pools, done);
   }
 
-  /** Replaces the placement rules, unless somebody else has changed them in the meantime. */
+  /** Replaces the placement rules. Fails with `conflict` if the cached ones are out of date. */
   place(rules: PlacementRules, done: (error: HubError | undefined) => void): void {
     this.store.put(PLACEMENT, writePlacement(rules), this.revisions[PLACEMENT], (error, revision) => {
       if (!error) this.learnRules(rules, revision);
@@ -143,7 +141,7 @@ export class MetadataCache {
     else this.place(this.layout.rules, done);
   }
 
-  /** Records that all brokers speak this level. There is no way back. */
+  /** Records that all brokers support this feature level. This can't be undone. */
   raise(level: number, done: (error: HubError | undefined) => void): void {
     this.store.put(LEVEL, String(level), this.levelRevision, (error) => done(error));
   }
@@ -176,9 +174,9 @@ export class MetadataCache {
   }
 
   /**
-   * Handles a read that returned an older revision than the known one. Either the store has lost its latest changes,
-   * or a former leader has answered. Writing the same value again tells the two apart, because only the real leader
-   * accepts it.
+   * Handles a read that returned an older revision than the cached one. Either the store has lost its latest changes,
+   * or a former leader has responded. Writing the same value again distinguishes the two, because only the real leader
+   * accepts the write.
    */
   private doubt(stored: Stored | undefined, answer: (error: HubError | undefined) => void): void {
     const value = stored?.value ?? writeAssignment(this.assignment);
@@ -211,11 +209,11 @@ export class MetadataCache {
   private layoutChanged(key: LayoutKey, stored: Stored | undefined): void {
     const revision = stored?.revision ?? 0;
     if (!stored) {
-      this.logger.error({ key }, 'somebody has removed a document of the cluster; what it said still holds');
+      this.logger.error({ key }, 'a cluster document was removed; its cached value stays in effect');
     }
     if (revision < this.revisions[key]) {
-      // Keep what is known: pools are never removed, and with other rules, tasks would move to other pools. If the watch
-      // is only behind what was written here, the store refuses to replace this revision.
+      // Keep the cached layout: pools are never removed, and other rules would move tasks to other pools. If the watch
+      // merely lags behind this broker's write, the store refuses to replace this revision.
       this.revisions[key] = revision;
       this.missing.add(key);
       return;
@@ -229,7 +227,7 @@ export class MetadataCache {
       const { message } = toHubError(error);
       this.logger.error(
         { key, error: message },
-        'a document of the cluster is unreadable; the former one holds',
+        'a cluster document is unreadable; the previous one stays in effect',
       );
       this.revisions[key] = revision;
     }
@@ -259,10 +257,7 @@ export class MetadataCache {
         this.members.delete(broker);
       }
     } catch (error) {
-      this.logger.warn(
-        { broker, error: toHubError(error).message },
-        'what a broker says of itself is ignored',
-      );
+      this.logger.warn({ broker, error: toHubError(error).message }, 'ignored an unreadable member document');
     }
     this.listener.memberChanged(broker, stored);
   }
@@ -273,7 +268,7 @@ export class MetadataCache {
     } catch (error) {
       this.logger.error(
         { error: toHubError(error).message },
-        'the assignment is made anew: it is unreadable',
+        'the assignment is unreadable, and will be recreated',
       );
       this.learn(this.assignment, revision);
       this.unreadable = true;
@@ -282,7 +277,7 @@ export class MetadataCache {
 
   private lost(): void {
     if (this.revision === 0) return;
-    this.logger.warn({}, 'somebody has removed the assignment; it is made anew');
+    this.logger.warn({}, 'the assignment was removed, and will be recreated');
     this.ahead = 0;
     this.learn(this.assignment, 0);
   }
@@ -296,7 +291,7 @@ export class MetadataCache {
 }
 
 function outdated(cause: HubError): HubError {
-  return new HubError('unavailable', 'the store has answered with what it held before; try again', {
+  return new HubError('unavailable', 'the store returned a stale revision; try again', {
     retryAfterMs: 200,
     cause,
   });

@@ -1,18 +1,18 @@
 import type { HubError } from '../std/errors.ts';
 
-/** Answers a question of another broker, by calling `answer` once. */
+/** Handles an RPC from another broker. It must call `respond` once. */
 export type RpcHandler = (
   request: Buffer,
   answer: (error: HubError | undefined, response: Uint8Array) => void,
 ) => void;
 
-/** Questions between brokers. */
+/** RPC between brokers. */
 export interface Peers {
-  /** Registers how this broker answers a question. */
+  /** Registers the handler of a method. */
   answer(question: string, answerer: RpcHandler): void;
   /**
-   * Asks a broker. `done` is called once, asynchronously: with the response, with the error of the other broker, or
-   * with `unavailable` if it did not answer in time.
+   * Calls a method on a broker. `done` is called once, asynchronously: with the response, with the error of the other
+   * broker, or with `unavailable` after the timeout.
    */
   ask(
     broker: string,

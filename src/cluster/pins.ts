@@ -4,7 +4,7 @@ import { HubError } from '../std/errors.ts';
 import type { Member } from './cluster.ts';
 import type { MetadataCache } from './metadata-cache.ts';
 
-/** Attempts to write a change if others write at the same time. */
+/** Attempts to write a change when there are concurrent writers. */
 const ATTEMPTS = 5;
 
 type Done = (error: HubError | undefined) => void;
@@ -55,9 +55,7 @@ export class Pins {
     );
   }
 
-  /**
-   * Applies `next` to the assignment and writes the result; starts over if somebody else has written in the meantime.
-   */
+  /** Applies `next` to the assignment and writes the result. Starts over after a concurrent write. */
   private change(next: (now: Assignment) => Assignment | undefined, attempts: number, done: Done): void {
     const { documents } = this.options;
     documents.refresh((unread) => {
@@ -73,7 +71,7 @@ export class Pins {
         if (error?.code !== 'conflict') return done(error);
         if (attempts > 1) return this.change(next, attempts - 1, done);
         done(
-          new HubError('aborted', 'others change the assignment all the time; try again', {
+          new HubError('aborted', 'the assignment keeps changing concurrently; try again', {
             retryAfterMs: 1000,
             cause: error,
           }),
@@ -85,7 +83,7 @@ export class Pins {
   private checkShard(shard: number): void {
     const shards = shardsOf(this.options.documents.layout.pools);
     if (Number.isInteger(shard) && shard >= 0 && shard < shards) return;
-    throw new HubError('invalid', `shard: there is no shard ${shard}; they are 0 to ${shards - 1}`, {
+    throw new HubError('invalid', `shard: there is no shard ${shard}; the shards are 0 to ${shards - 1}`, {
       field: 'shard',
     });
   }
@@ -95,7 +93,7 @@ export class Pins {
     const member = members.find(({ id }) => id === broker);
     if (!member) {
       const known = members.map(({ id }) => id).join(', ');
-      throw new HubError('not_found', `broker: there is no broker ${broker}; there are ${known}`, {
+      throw new HubError('not_found', `broker: there is no broker ${broker}; the brokers are ${known}`, {
         field: 'broker',
       });
     }
@@ -103,7 +101,7 @@ export class Pins {
       new HubError('precondition', `broker: ${broker} ${why}; choose another`, { field: 'broker' });
     const pool = poolOf(this.options.documents.layout.pools, shard)?.name;
     if (pool !== member.pool)
-      throw refused(`is of the pool ${member.pool}, and shard ${shard} is of ${pool}`);
+      throw refused(`belongs to the pool ${member.pool}, but shard ${shard} belongs to ${pool}`);
     if (member.draining) throw refused('is being drained');
   }
 }

@@ -8,13 +8,13 @@ import type { Store, Stored } from './store.ts';
 /** Back-off between attempts to write. */
 const RETRY = { initialMs: 100, maxMs: 5000 };
 /**
- * Back-off before registering again after another broker has removed the document. Two brokers that don't hear each
- * other must not keep the store busy.
+ * Back-off before registering again after another broker has removed the document. Two brokers that are partitioned
+ * from each other must not keep the store busy.
  */
 const RETURN = { initialMs: 50, maxMs: 30_000, factor: 4 };
-/** How long the watch may take to confirm a write before the store is asked, in milliseconds. */
+/** How long the watch may take to confirm a write before the document is read again, in milliseconds. */
 const CONFIRM_MS = 3000;
-/** Time without a removal after which the back-off starts over, in milliseconds. */
+/** Time without a removal after which the back-off is reset, in milliseconds. */
 const CALM_MS = 120_000;
 
 /** Options of a {@link Registration}. */
@@ -37,7 +37,7 @@ export class Registration {
   private readonly options: RegistrationOptions;
   private wanted: string | undefined;
   private known: Stored | undefined;
-  /** Whether the store may hold something else than `known`. */
+  /** Whether the store may hold something other than `known`. */
   private doubt = false;
   private busy = false;
   private stopped = false;
@@ -82,8 +82,10 @@ export class Registration {
   }
 
   /**
-   * Asks the store if the watch has not confirmed the last write for a while: it does not report the removal of a
-   * document that it has never reported. @param watched the last revision that it has reported
+   * Reads the document again if the watch has not confirmed the last write for a while: a watch does not report the
+   * removal of a document that it has never reported.
+   *
+   * @param watched the last revision that the watch has reported
    */
   check(watched: number | undefined): void {
     const now = this.options.clock.now();
@@ -148,7 +150,7 @@ export class Registration {
       this.failures = 0;
       return this.step();
     }
-    // It may have been written, or somebody else has changed it: ask the store.
+    // The write may have succeeded, or another broker has changed the document: read it again.
     this.doubt = true;
     this.failures++;
     logger.debug({ error: error.message }, 'this broker is not registered yet');

@@ -9,10 +9,10 @@ export interface Stored {
 }
 
 /**
- * A few small documents that all brokers of a cluster share, changed by compare-and-set: a key-value bucket of NATS,
- * or that of the simulation. Reads come from the leader. Each callback is called once, asynchronously. Errors are
- * `conflict` (somebody else has changed the key; nothing was written) and `unavailable` (it may or may not have been
- * written).
+ * A few small documents that all brokers of a cluster share, changed by compare-and-set: a NATS key-value bucket, or
+ * the simulation's store. Reads come from the leader. Each callback is called once, asynchronously. Errors are
+ * `conflict` (the key has another revision; nothing was written) and `unavailable` (the outcome of the write is
+ * unknown).
  */
 export interface Store {
   /** Reads the current value, or `undefined`. */
@@ -27,8 +27,8 @@ export interface Store {
   /** Removes the key if it still has this revision. */
   remove(key: string, revision: number, done: (error: HubError | undefined) => void): void;
   /**
-   * Reports all values, then calls `ready` once, then reports every change in order (`undefined`: removed). Changes
-   * missed during an interruption are made up for. A value may be reported twice.
+   * Reports all values, then calls `ready` once, then reports every change in order (`undefined`: removed). After an
+   * interruption, the watch catches up. A value may be reported twice.
    */
   watch(changed: (key: string, stored: Stored | undefined) => void, ready: () => void): Heard;
 }

@@ -5,11 +5,10 @@ import type { Append } from './log.ts';
 export const MAX_RECORD_BYTES = 8 * 1024 * 1024;
 
 /**
- * Says why a shard must refuse `append`, or returns undefined. `lastOwner` is the last owner record that was accepted,
- * or 0.
+ * Returns the error with which a shard must refuse `append`, or undefined. `lastOwner` is the sequence number of the
+ * last accepted owner record, or 0.
  *
- * This is decided when the append is made, so a record that is still on its way to the disk already fences off a former
- * owner.
+ * The check runs when the append is made, so a record that is not yet on disk already fences a former owner.
  */
 export function refusal(append: Append, lastOwner: number, maxRecordBytes: number): HubError | undefined {
   const { bytes, expectedOwner, subject } = append;
@@ -29,7 +28,7 @@ export function refusal(append: Append, lastOwner: number, maxRecordBytes: numbe
   if (expectedOwner === lastOwner) return undefined;
   return new HubError(
     'aborted',
-    `the last owner record is ${lastOwner}, not ${expectedOwner}: another owner has written; let go of the shard`,
+    `the last owner record is ${lastOwner}, not ${expectedOwner}: another owner has written; release the shard`,
   );
 }
 

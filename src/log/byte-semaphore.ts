@@ -8,8 +8,8 @@ export class ByteSemaphore {
   }
 
   /**
-   * Resolves once `bytes` are free, with a function that returns them. Small requests may overtake larger ones that
-   * don't fit yet, so they never have to wait for them.
+   * Resolves once `bytes` are available, with a function that releases them. A small request may overtake a larger one
+   * that does not fit yet.
    */
   async take(bytes: number): Promise<() => void> {
     if (bytes > this.free) await new Promise<void>((enter) => this.waiting.push({ bytes, enter }));

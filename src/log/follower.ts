@@ -1,9 +1,9 @@
 import type { HubError } from '../std/errors.ts';
 import type { LogReader, Reading, Subject } from './log.ts';
 
-/** The progress of one reader of a shard. The log that created it moves it forward. */
+/** The position of one reader in a shard. The log that created the follower advances it. */
 export class Follower implements Reading {
-  /** The sequence number of the next record to give. */
+  /** The sequence number of the next record to deliver. */
   next: number;
   /** Whether the reader has caught up, so that it gets records as they are committed. */
   live = false;
@@ -26,7 +26,7 @@ export class Follower implements Reading {
     this.#reader.record(sequence, subject, bytes);
   }
 
-  /** Tells the reader, once, that it has received everything that existed when it began. */
+  /** Calls `caughtUp` once, when the reader has received every record that existed when reading began. */
   settle(): void {
     if (this.#caughtUp || this.stopped || this.next < this.#target) return;
     this.#caughtUp = true;

@@ -3,13 +3,13 @@ import { closed, full, MAX_RECORD_BYTES, refusal } from './append-errors.ts';
 import { Follower } from './follower.ts';
 import type { Append, Extent, Fill, Log, LogReader, Reading, Subject } from './log.ts';
 
-/** How to create a {@link MemoryLog}. */
+/** Options of {@link MemoryLog}. */
 export interface MemoryLogOptions {
   readonly clock: Clock;
   readonly shards: number;
   /** The maximum total size of the retained records, in bytes. Default: no limit. */
   readonly maxBytes?: number;
-  /** See `Log.generation`. Default: an empty name, which is no secret. */
+  /** See `Log.generation`. Default: the empty string. */
   readonly generation?: string;
   /** The maximum size of a record, in bytes. Default: 8 MiB. */
   readonly maxRecordBytes?: number;
@@ -28,7 +28,7 @@ interface Accepted extends Stored {
   readonly done: AppendDone;
 }
 
-/** How many records a reader gets before the event loop can do something else. */
+/** The number of records that are replayed to a reader per event-loop iteration. */
 const SLICE = 256;
 
 /** The retained records of a shard. `records[0]` has the sequence number `first`. */
@@ -48,11 +48,11 @@ class Shard {
 }
 
 /**
- * A log that is lost with its process, for tests, simulations and brokers that need no durability.
+ * An in-memory log for tests, simulations and brokers that need no durability.
  *
- * It is deterministic: its behaviour depends only on the calls it gets, and on the order in which the clock runs
- * deferred calls. The fate of an append is always known, so there are no retries, and `Append.id` need not be
- * remembered. Readers get the records without a copy.
+ * It is deterministic: its behaviour depends only on its calls, and on the order in which the clock runs deferred
+ * calls. The outcome of an append is always known, so there are no retries, and `Append.id` is ignored. Records are
+ * delivered to readers without copying.
  */
 export class MemoryLog implements Log {
   readonly durability = 'memory';
@@ -155,7 +155,7 @@ export class MemoryLog implements Log {
     if (this.#waiting.length === 0) this.#idle();
   }
 
-  /** Gives `follower` some of the records that it is missing, and makes it live once it has all of them. */
+  /** Delivers the next batch of old records to `follower`, and makes it live once it has all of them. */
   #replay(state: Shard, follower: Follower): void {
     for (let left = SLICE; left > 0 && !follower.stopped && follower.next < state.next; left--) {
       this.#give(state, follower);

@@ -4,17 +4,17 @@ import { DebugEvents, ErrorCode, Events } from 'nats';
 import type { Logger } from '../std/logger.ts';
 import { systemClock } from '../std/system.ts';
 
-/** What the client does not export. */
+/** The private fields of the nats client that are patched. */
 interface Internals {
   readonly protocol: {
-    /** Gives a message to its subscription. */
+    /** Dispatches a message to its subscription. */
     processMsg: (...message: unknown[]) => void;
     readonly options: { reconnectDelayHandler: () => number; ignoreClusterUpdates: boolean };
     readonly servers: {
       getServers(): readonly { lastConnect: number }[];
-      /** Adds the servers that another one has named. */
+      /** Adds the servers that the connected server advertises. */
       update(info: NatsConnection['info']): void;
-      /** Expects the name of the connected server in the certificates of those that were added by address. */
+      /** Sets the connected server's host name as the TLS name of servers that were added by IP address. */
       updateTLSName(): void;
     };
     /** The latest attempt to connect. */
@@ -24,21 +24,19 @@ interface Internals {
 }
 
 /**
- * Corrects how the client reads from a connection, gives it up and makes the next one. Resolves when the connection is
- * closed.
+ * Works around defects of the nats client. Resolves when the connection is closed.
  *
- * - An error in the callback of a subscription would end the reading: nothing more would be heard until pings go
- *   unanswered, a quarter of a minute later.
- * - When the server stops answering pings, the client waits for its pending writes, which a server that hangs never
- *   reads; the operating system gives up on those only after a quarter of an hour.
- * - An attempt that takes too long is left alone. If the server answers it later, its end counts as the loss of the
- *   connection that was made meanwhile, which is then replaced, but stays open, and ends the next one in its turn.
- * - While it connects for the first time, each server that refuses it names the others, which it then tries, again and
- *   again, and nobody hears of the refusal. So it learns of other servers only now (`ignoreClusterUpdates`).
- * - A server that is advertised later, by its IP, would not be verified against the host name like the earlier ones.
- * - What a server complains about, such as too many subscriptions, is told to nobody.
- * - The time of the last attempt is compared with the wall clock. After that was set back, the client would not connect
- *   until it has caught up.
+ * - An exception in a subscription callback stops the read loop. Nothing more is received until pings time out, 15 s
+ * later.
+ * - When pings time out, the client waits for its pending writes, which a hung server never reads. The operating system
+ * abandons them only after 15 minutes.
+ * - A connection attempt that times out is not closed. If the server responds later, the end of that attempt counts as
+ * the loss of the current connection, which is replaced but stays open, and so ends the next one too.
+ * - During the first connect, each server that refuses the client advertises the others, so the client retries forever
+ * and never reports the refusal. Server discovery is therefore enabled only here (`ignoreClusterUpdates`).
+ * - A server that is advertised later by IP address is not verified against the host name like the earlier ones.
+ * - Protocol errors from the server, such as too many subscriptions, are not reported.
+ * - The reconnect delay uses the wall clock. After the clock is set back, the client waits until it has caught up.
  */
 export async function patchClient(nats: NatsConnection, logger: Logger): Promise<void> {
   const { protocol } = nats as unknown as Internals;
@@ -47,7 +45,10 @@ export async function patchClient(nats: NatsConnection, logger: Logger): Promise
     try {
       hear.apply(protocol, message);
     } catch (error) {
-      logger.error({ error }, 'a message from NATS was not handled: a fault of AgentHub; please report this');
+      logger.error(
+        { error },
+        'handling a NATS message failed: this is a bug in AgentHub; please report this',
+      );
     }
   };
   const { options, servers } = protocol;
@@ -66,7 +67,7 @@ export async function patchClient(nats: NatsConnection, logger: Logger): Promise
     const error = data === ErrorCode.ProtocolError ? protocol.lastError?.message : undefined;
     if (error !== undefined && !told.has(error)) {
       told.add(error);
-      logger.warn({ error }, 'NATS complains about a connection of this broker');
+      logger.warn({ error }, 'NATS reported a protocol error on a connection of this broker');
     }
     if (type === Events.Update) servers.updateTLSName();
     if (type === DebugEvents.StaleConnection) protocol.transport.socket?.destroy();

@@ -13,7 +13,7 @@ import { tlsOptions } from './tls.ts';
 /** What a connection to NATS is used for. */
 export type NatsRole = 'writing' | 'reading' | 'replaying' | 'bus' | 'documents';
 
-/** Keeps track of connections. */
+/** Is notified of new connections, to collect their metrics. */
 export interface ConnectionRegister {
   add(role: NatsRole, nats: NatsConnection): void;
 }
@@ -72,8 +72,8 @@ export async function connectNats(access: NatsAccess, name: string, role: NatsRo
 }
 
 /**
- * Connects once to each server that is configured or that `nats` advertises, and returns what each says about itself.
- * Servers that can't be reached are left out.
+ * Connects once to each server that is configured or that `nats` advertises, and returns their INFO. Unreachable
+ * servers are left out.
  */
 export async function probeServers(access: NatsAccess, nats: NatsConnection): Promise<ServerInfo[]> {
   const credentials = access.credentials ?? new NatsCredentials(access);
@@ -128,11 +128,11 @@ function connectionOptions(access: NatsAccess, name: string): ConnectionOptions 
     maxReconnectAttempts: -1,
     // The credentials may be corrected while the broker keeps trying.
     ignoreAuthErrorAbort: true,
-    // Until there is a connection, see `keepSteady`.
+    // Until the first connection is established; see `patchClient`.
     ignoreClusterUpdates: true,
     reconnectTimeWait: RECONNECT_MS,
     reconnectJitter: RECONNECT_MS,
-    // Otherwise the client asks the DNS, and where no server answers, it waits for that for half a minute.
+    // Otherwise the client queries DNS, which takes half a minute where no DNS server responds.
     ...(urls.addresses.every((address) => LOCALHOST.test(address)) && { resolve: false }),
     ...(tls && { tls }),
   };

@@ -8,7 +8,7 @@ import { parseNatsUrls } from '../std/nats-url.ts';
 import { natsPublicKey, natsSignature } from '../std/nkeys.ts';
 import { decodeCredentials, readCredentials } from './files.ts';
 
-/** How a broker authenticates to NATS: one of these ways. Files are read again when they change. */
+/** How a broker authenticates to NATS: set one of these methods. Files are reloaded when they change. */
 export interface ShownToNats {
   /** Credentials in these URLs are used for all servers, unless one of the other fields gives some. */
   readonly servers?: readonly string[];
@@ -27,9 +27,9 @@ export interface ShownToNats {
 /** The connection options, without the credentials. */
 type Dial = Readonly<ConnectionOptions>;
 
-/** Credentials, ready to be used. */
+/** Parsed credentials. */
 interface Credential {
-  /** Everything they consist of, to detect changes. */
+  /** The contents of their files, to detect changes. */
   readonly text: string;
   /** The user's public key or name. Empty for a token, for credentials from a URL, or without credentials. */
   readonly identity: string;
@@ -43,15 +43,15 @@ interface Connection {
 
 /** Milliseconds between checks of the files, and between attempts to use new credentials. */
 const LOOK_MS = 1000;
-/** How long to wait for a connection to come back before renewing the next one, in milliseconds. */
+/** How long to wait for a connection to reconnect before renewing the next one, in milliseconds. */
 const BACK_MS = 10_000;
 
 /**
  * The credentials of a broker for all of its connections to NATS.
  *
- * When the files change, the new credentials are first tried on a separate connection, again and again if NATS does not
- * accept them yet. Once they work, all connections are renewed with them, one after the other. Whoever rotates
- * credentials must keep the old ones valid until then.
+ * When the files change, the new credentials are first tried on a separate connection, repeatedly until NATS accepts
+ * them. Then all connections reconnect with them, one after the other. A rotation must keep the old credentials valid
+ * until then.
  */
 export class NatsCredentials {
   private readonly shown: ShownToNats;
@@ -160,8 +160,8 @@ export class NatsCredentials {
       this.complaint = message;
       logger.error(
         { error: message },
-        'the credentials for NATS have changed, and are not accepted; those of before stay in use, and the new ones ' +
-          'are tried again',
+        'the changed NATS credentials are not accepted; the previous ones stay in use, and the new ones ' +
+          'will be retried',
       );
     }
   }
@@ -244,7 +244,7 @@ function keyOf(
   const seed = /^\s*(SU[A-Z2-7]{56})\s*$/m.exec(text)?.[1];
   if (seed === undefined) throw wrong(field, 'seed of a user nkey (SU…)');
   const identity = natsPublicKey(seed);
-  if (identity === undefined) throw wrong(field, 'seed without a mistake');
+  if (identity === undefined) throw wrong(field, 'valid seed');
   // The nats package would do the same without native code, which blocks the process for 100 ms.
   const show: Authenticator = (nonce = '') => ({
     ...beside,
@@ -255,6 +255,6 @@ function keyOf(
 }
 
 function wrong(field: string, what: string): HubError {
-  const message = `nats.${field}: there is no ${what} in that file; name one that has it`;
+  const message = `nats.${field}: there is no ${what} in that file; specify the right file`;
   return new HubError('invalid', message, { field: `nats.${field}` });
 }

@@ -3,11 +3,11 @@ import type { ErrorCode } from '../std/errors.ts';
 import { HubError } from '../std/errors.ts';
 
 /**
- * The `err_code`s of JetStream's answers. Unlike the texts, they don't change between versions
+ * The `err_code`s of JetStream API responses. Unlike the descriptions, they don't change between versions
  * (https://github.com/nats-io/nats-server/blob/main/server/errors.json).
  */
 export const API = {
-  /** Refused after comparing: another record is the last one. */
+  /** The expected last sequence did not match. */
   wrongLastSequence: 10071,
   /** A conditional append is still in progress, so nothing was compared. */
   conditionalInFlight: 10164,
@@ -28,8 +28,8 @@ const NO_JETSTREAM = new Set([10039, 10076]);
 const NO_REPLICAS = new Set([10074, 10005]);
 const TAKEN = new Set([10065, 10058]);
 /**
- * Errors that end without anybody's help. 10194 and 10195 ("offline: <reason>") are not among them: the server can't
- * read what a newer version has written.
+ * Transient errors. 10194 and 10195 ("offline: <reason>") are not among them: they mean that the server can't read what
+ * a newer version has written.
  */
 const PASSING = new Set([
   10004, // incomplete results
@@ -48,9 +48,9 @@ const PASSING = new Set([
   10226, // the stream is being reconfigured
 ]);
 
-/** What an account does not allow, and what to do about it. */
+/** Errors for account limits, with their remedies. */
 const ACCOUNT_LIMITS = new Map([
-  [10027, 'let the account have a stream for each shard, and one more'],
+  [10027, 'allow the account a stream for each shard, and one more'],
   [10113, 'set nats.maxBytesPerShard'],
 ]);
 
@@ -68,8 +68,8 @@ export function apiCode(error: unknown): number {
 }
 
 /**
- * Like {@link fromNatsError}, for opening streams on that server. If nobody answers for JetStream although the server has
- * it or is part of a cluster, JetStream is starting or stopping, and the error is `unavailable`.
+ * Like {@link fromNatsError}, for opening streams on that server. "No responders" from a server that has JetStream or
+ * is part of a cluster means that JetStream is starting or stopping, so the error is `unavailable`.
  */
 export function openingFault(error: unknown, doing: string, server: ServerInfo | undefined): HubError {
   const fault = fromNatsError(error, doing);
@@ -78,7 +78,7 @@ export function openingFault(error: unknown, doing: string, server: ServerInfo |
   return new HubError('unavailable', fault.message, { retryAfterMs: 500, cause: fault.cause });
 }
 
-/** Converts an error of the nats package to one that says what to do about it. `doing` says what was being tried. */
+/** Converts an error of the nats package to a HubError with a remedy. `action` describes the failed operation. */
 export function fromNatsError(error: unknown, doing: string): HubError {
   if (error instanceof HubError) return error;
   const { code, message, api_error: api } = error as Fault;
@@ -97,35 +97,35 @@ export function fromNatsError(error: unknown, doing: string): HubError {
   if (NO_REPLICAS.has(number)) {
     return fault(
       'precondition',
-      `this NATS can't keep so many replicas (${said}); lower nats.replicas, or add servers with JetStream`,
+      `this NATS can't place that many replicas (${said}); lower nats.replicas, or add servers with JetStream`,
       'nats.replicas',
     );
   }
   if (FULL.has(number)) {
     return new HubError(
       'exhausted',
-      `${doing}: NATS has no room (${said}); finish tasks, give its store more, or lower nats.maxBytesPerShard`,
+      `${doing}: NATS is out of storage (${said}); finish tasks, increase its storage, or lower nats.maxBytesPerShard`,
       { limit: 'nats.maxBytesPerShard', retryAfterMs: 1000, cause: error },
     );
   }
   if (TAKEN.has(number)) {
     return fault(
       'conflict',
-      `it belongs to somebody else (${said}); choose another prefix`,
+      `the name or its subjects are already in use (${said}); choose another prefix`,
       'nats.streamPrefix',
     );
   }
   if (code === 'PERMISSIONS_VIOLATION') {
     return fault(
       'permission',
-      `NATS does not allow it (${said}); give the user of the broker that permission`,
+      `NATS denied the permission (${said}); grant it to the NATS user of the broker`,
       'nats.credentialsFile',
     );
   }
   if (DENIED.has(String(code))) {
     return fault(
       'unauthenticated',
-      `NATS does not let the broker in (${said}); see nats.credentialsFile, nkeyFile, token, user and password`,
+      `authentication to NATS failed (${said}); see nats.credentialsFile, nkeyFile, token, user and password`,
       'nats.credentialsFile',
     );
   }
@@ -144,23 +144,26 @@ export function fromNatsError(error: unknown, doing: string): HubError {
   if (number === 0 && /certificate|TLS|SSL/.test(said)) {
     return fault(
       'precondition',
-      `no encryption with NATS (${said}); see nats.tls and nats.caFile`,
+      `TLS with NATS failed (${said}); see nats.tls and nats.caFile`,
       'nats.caFile',
     );
   }
   if (PASSING.has(number)) {
-    return new HubError('unavailable', `${doing}: NATS can't do it just now (${said}); try again`, {
+    return new HubError('unavailable', `${doing}: NATS is temporarily unavailable (${said}); try again`, {
       retryAfterMs: 500,
       cause: error,
     });
   }
   if (number !== 0 && number !== API.noStream) {
     const remedy = ACCOUNT_LIMITS.get(number);
-    return fault('precondition', `NATS refuses it (${said})${remedy === undefined ? '' : `; ${remedy}`}`);
+    return fault(
+      'precondition',
+      `NATS refused the request (${said})${remedy === undefined ? '' : `; ${remedy}`}`,
+    );
   }
   return new HubError(
     'unavailable',
-    `${doing}: NATS does not answer (${said}); is it running and reachable? If so, its log says what it refuses`,
+    `${doing}: NATS does not answer (${said}); is it running and reachable? If so, see its log`,
     {
       retryAfterMs: 500,
       cause: error,

@@ -39,7 +39,7 @@ function readBytes(field: string, path: string): Uint8Array {
     return readFileSync(path);
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
-    throw invalidFile(field, `${path} can't be read (${code}); name a file that can`, cause);
+    throw invalidFile(field, `${path} can't be read (${code}); specify a readable file`, cause);
   }
 }
 

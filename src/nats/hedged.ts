@@ -1,14 +1,14 @@
 import type { Clock, Timer } from '../std/clock.ts';
 
-/** Milliseconds without an answer after which a question is sent once more. */
+/** Milliseconds without a response after which the request is sent again. */
 export const HEDGE_MS = 250;
 
 /**
- * Asks JetStream a question that changes nothing, again and again until one of them is answered or fails ("hedged
- * requests": J. Dean and L. A. Barroso, The Tail at Scale, 2013).
+ * Repeats a read-only JetStream request until one attempt succeeds or fails ("hedged requests": J. Dean and L. A.
+ * Barroso, The Tail at Scale, 2013).
  *
- * While servers elect a leader, they drop its questions without a word. A timeout that is long enough for a slow server
- * would end seconds after the election.
+ * During a leader election, servers silently drop requests. A timeout that is long enough for a slow server would
+ * expire seconds after the election.
  */
 export async function hedged<T>(clock: Clock, ask: () => Promise<T>): Promise<T> {
   const { promise, resolve, reject } = Promise.withResolvers<T>();

@@ -5,10 +5,13 @@ import { nanos } from 'nats';
 const HEARTBEAT_MS = 1000;
 /** Milliseconds of silence after which a push consumer must be replaced: two and a half heartbeats. */
 export const SILENCE_MS = 2500;
-/** Milliseconds after which the server removes a consumer that nobody listens to. */
+/** Milliseconds after which the server removes a consumer without a subscriber. */
 const INACTIVE_MS = 30_000;
 
-/** A consumer that delivers a stream to an inbox, all of it or `from` this record on, without acknowledgements. */
+/**
+ * The configuration of a consumer that pushes a stream to an inbox without acknowledgements, optionally `from` a
+ * sequence.
+ */
 export function pushConsumer(inbox: string, from?: number): Partial<ConsumerConfig> {
   return {
     deliver_subject: inbox,
@@ -25,7 +28,7 @@ export function pushConsumer(inbox: string, from?: number): Partial<ConsumerConf
   };
 }
 
-/** What a message of a push consumer says about itself. */
+/** The metadata of a message from a push consumer. */
 export interface Pushed {
   readonly sequence: number;
   /** How many messages the consumer has delivered, including this one. */
@@ -36,7 +39,7 @@ export interface Pushed {
   readonly isLast: boolean;
 }
 
-/** Returns `undefined` for a message that is not of the stream: see {@link answerControl}. */
+/** Returns `undefined` for a control message: see {@link handleControl}. */
 export function pushedOf({ reply }: Msg): Pushed | undefined {
   if (reply === undefined || !reply.startsWith('$JS.ACK.')) return undefined;
   // $JS.ACK.[<domain>.<account>.]<stream>.<consumer>.<deliveries>.<sequence>.<delivered>.<time>.<pending>…
@@ -51,8 +54,8 @@ export function pushedOf({ reply }: Msg): Pushed | undefined {
 }
 
 /**
- * Answers a request for flow control, so that the server sends more. If the message is a heartbeat, returns how many
- * messages the consumer has delivered: it is idle.
+ * Replies to a flow-control request, so that the server sends more. For an idle heartbeat, returns how many messages
+ * the consumer has delivered.
  */
 export function answerControl(nats: NatsConnection, { reply, headers }: Msg): number | undefined {
   const asked = reply || headers?.get('Nats-Consumer-Stalled');

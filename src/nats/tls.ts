@@ -6,7 +6,7 @@ import { readPem } from './files.ts';
 export interface NatsTls {
   /** Whether to require TLS. Each of the following requires it, too. */
   readonly tls?: boolean | undefined;
-  /** Whether the servers expect TLS before they say anything. */
+  /** Whether the servers expect the TLS handshake before they send INFO (`handshake_first`). */
   readonly tlsFirst?: boolean | undefined;
   readonly caFile?: string | undefined;
   readonly certFile?: string | undefined;

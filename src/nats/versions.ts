@@ -16,8 +16,8 @@ const MINIMUM_TEXT = `${MINIMUM.major}.${MINIMUM.minor}`;
 export type ReplicationCheck = (replicas: number, action: string) => Promise<void>;
 
 /**
- * Checks the versions of NATS servers. In a cluster of mixed versions any server may come to lead a stream, so with
- * replicas all configured and advertised servers count. Servers that can't be reached are not checked.
+ * Checks the versions of NATS servers. In a mixed-version cluster any server may become a stream's leader, so with
+ * replicas all configured and advertised servers are checked, except those that can't be reached.
  */
 export class ServerVersions {
   private readonly access: NatsAccess;

@@ -26,7 +26,7 @@ export const ERRORS = {
 /** The name of a row in {@link ERRORS}. */
 export type ErrorCode = keyof typeof ERRORS;
 
-/** Details that help a caller act on an error. Another error has them, too. */
+/** Details that help a caller act on an error. A {@link HubError} satisfies this interface. */
 export interface ErrorDetails {
   /** The invalid input field, as the caller spelled it: `task.id`, `--data-dir`. */
   readonly field?: string | undefined;
@@ -72,18 +72,18 @@ export function retryable(error: unknown): boolean {
   return error instanceof HubError && ERRORS[error.code].retry;
 }
 
-/** The message of `error`, for people. Any value can be thrown, so `error` need not be an `Error` or have a message. */
+/** The human-readable message of `error`. Any value can be thrown, so it need not be an `Error` or have a message. */
 export function messageOf(error: unknown): string {
   try {
     const message: unknown =
       typeof error === 'object' && error !== null && 'message' in error ? error.message : error;
     return typeof message === 'string' ? message : inspect(message, { breakLength: Infinity });
   } catch {
-    return 'something was thrown that has no text';
+    return 'a value without a printable message was thrown';
   }
 }
 
-/** Shortens an error message from a worker to 4096 characters. It is only meant for people. */
+/** Truncates an error message from a worker to 4096 characters. */
 export function clipped(error: string): string {
   return error.length > 4096 ? `${error.slice(0, 4096)}…` : error;
 }

@@ -1,17 +1,17 @@
 import type { Clock } from './clock.ts';
 
-/** How much a party of weight 1 gets done in a round, in bytes. */
+/** The credit that a flow of weight 1 gets per round, in bytes. */
 const QUANTUM = 64 * 1024;
-/** How much is done in one turn of the event loop, in bytes. After that, new input is read. */
+/** The work per event-loop iteration, in bytes. After that, new input is read. */
 const TURN = 1024 * 1024;
-/** What each action costs beside its bytes, in bytes. */
+/** The fixed cost of each action, in bytes. */
 const LEAST = 256;
 /** How often to check whether there still is congestion, in milliseconds. */
 const CHECK_MS = 5;
 
-/** Somebody whose actions wait in a line of their own, such as a namespace. */
+/** A source of actions that has its own queue, such as a namespace. */
 export interface Flow {
-  /** Its share in proportion to those of others. */
+  /** The flow's share, relative to those of other flows. */
   readonly weight: number;
 }
 
@@ -23,27 +23,27 @@ interface Waiting {
 interface Line {
   readonly party: Flow;
   readonly waiting: Waiting[];
-  /** How many of `waiting` are done. */
+  /** How many of `waiting` have run. */
   done: number;
-  /** How much it may still get done in this round, in bytes. */
+  /** The remaining credit of this round, in bytes. */
   credit: number;
-  /** Whether it has got its credit for this round. */
+  /** Whether the flow has got its credit for this round. */
   served: boolean;
 }
 
 /** Options of {@link FairQueue}. */
 export interface FairShareOptions {
   readonly clock: Clock;
-  /** Whether there are several parties at all. If not, nobody waits. */
+  /** Whether there are several flows at all. If not, actions run immediately. */
   readonly divided: () => boolean;
-  /** Whether nothing can be done right now. */
+  /** Whether queued actions must wait. */
   readonly congested: () => boolean;
 }
 
 /**
- * Divides the work of a broker fairly among several parties when it can't do everything at once. In each round, every
- * party that waits gets work done in proportion to its weight, and what one does not need is left to the others. The
- * actions of a party keep their order.
+ * Divides the work of a broker fairly among several flows when it can't do everything at once. In each round, every
+ * waiting flow is served in proportion to its weight, and unused capacity goes to the others. The actions of a flow
+ * keep their order.
  *
  * This is deficit round robin (M. Shreedhar and G. Varghese, Efficient fair queuing using deficit round-robin, 1995),
  * in bytes.
@@ -51,17 +51,17 @@ export interface FairShareOptions {
 export class FairQueue {
   private readonly options: FairShareOptions;
   private readonly lines = new Map<Flow, Line>();
-  /** Lines of those who wait, in the order of their turns. */
+  /** The non-empty queues, in round-robin order. */
   private round: Line[] = [];
   private scheduled = false;
-  /** How much may still be done in this turn of the event loop, in bytes. */
+  /** The remaining budget of this event-loop iteration, in bytes. */
   private left = 0;
 
   constructor(options: FairShareOptions) {
     this.options = options;
   }
 
-  /** Calls `act`, at once if nobody has to wait, or else when its turn has come. `act` must not throw. */
+  /** Calls `action` immediately if {@link isFree}, otherwise when its flow is served. `action` must not throw. */
   run(party: Flow, bytes: number, act: () => void): void {
     if (this.isFree) return act();
     let line = this.lines.get(party);
@@ -74,14 +74,14 @@ export class FairQueue {
     this.schedule();
   }
 
-  /** Call this from an `act` that had to wait, if it costs this many bytes more than {@link run} was told. */
+  /** Call this from a queued action that costs this many bytes more than was passed to {@link run}. */
   charge(bytes: number): void {
     const line = this.round[0];
     if (line) line.credit -= bytes;
     this.left -= bytes;
   }
 
-  /** Whether nobody has to wait. */
+  /** Whether actions run immediately. */
   get isFree(): boolean {
     return this.round.length === 0 && !this.options.divided();
   }

@@ -1,6 +1,6 @@
 import { HubError } from './errors.ts';
 
-/** What the entries of `nats.servers` say together. */
+/** The parsed entries of `nats.servers`. */
 export interface NatsUrls {
   /** `host` or `host:port` of each server, without scheme and credentials. */
   readonly addresses: readonly string[];
@@ -17,7 +17,7 @@ const URL_PARTS = /^(?:(?<scheme>[a-z][a-z\d+.-]*):\/\/)?(?:(?<userinfo>.*)@)?(?
 const SCHEMES = new Set(['nats', 'tcp', 'tls']);
 const HOST_AND_PORT = /^(?:[^\s:/?#[\]]+|\[[\da-f:.]+\])(?::\d{1,5})?$/i;
 const BARE_IPV6 = /^[\da-f]*(?::[\da-f.]*){2,}$/i;
-/** Characters at which `withoutLogin` would stop hiding credentials. */
+/** Characters at which `redactUrl` would stop hiding credentials. */
 const DELIMITERS = /[\s/",@]/;
 
 /**

@@ -1,7 +1,7 @@
 /** Without a scheme, a capability in a region looks the same: `type:ocr@eu-west`. */
 const LOGIN = /(?<=:\/\/)[^\s/",@]+@|(?<![^\s/",@])(?!type:)[^\s/",:@]+:[^\s/",@]+@/g;
 
-/** Hides user and password in addresses such as `nats://joe:secret@host:4222`, for logs and people. */
+/** Hides user and password in addresses such as `nats://joe:secret@host:4222`, for logs and messages. */
 export function redactUrl(text: string): string {
   return text.replace(LOGIN, '(hidden)@');
 }

@@ -1,6 +1,6 @@
 import { randomBytes, randomFillSync } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-// The whole module: an old Node would fail at a name that it does not have, before the command line says that it is old.
+// A default import: on an old Node, a missing named import would fail before the CLI can report the Node version.
 import module from 'node:module';
 import type { Clock, Random, Timer } from './clock.ts';
 
@@ -12,16 +12,16 @@ const POOLED_WORDS = 1024;
 const LIMITS = '/proc/self/limits';
 
 /**
- * The machine's clock.
+ * The system clock.
  *
- * Its timers keep the process alive, so cancel those that nobody waits for.
+ * Its timers keep the process alive, so cancel those that are not needed.
  */
 export const systemClock: Clock = createSystemClock();
 
-/** The machine's random number generator, cryptographically strong. */
+/** A cryptographically strong random number generator. */
 export const systemRandom: Random = createSystemRandom();
 
-/** Returns a function that tells how many milliseconds have passed since, whatever happens to the wall clock. */
+/** Returns a function that reports the milliseconds since this call, on the monotonic clock. */
 export function stopwatch(): () => number {
   const since = performance.now();
   return () => performance.now() - since;
@@ -29,17 +29,14 @@ export function stopwatch(): () => number {
 
 /** The version of this package. */
 export function packageVersion(): string {
-  // Builds differ in how deep this file lies.
+  // The depth of this file differs between builds.
   const manifest = readFileSync(module.findPackageJSON(import.meta.url)!, 'utf8');
   return (JSON.parse(manifest) as { version: string }).version;
 }
 
-/**
- * Lowers a number of connections to that share of the files that this process may have open. If it could open no more
- * files, it would end.
- */
+/** Caps a connection limit at that fraction of the open-file limit, because running out of descriptors is fatal. */
 export function connectionsWithin(share: number, connections: number): number {
-  // Only Linux says so. Node.js has raised the soft limit to the hard one.
+  // Only Linux reports the limit. Node.js has raised the soft limit to the hard one.
   const limits = existsSync(LIMITS) ? readFileSync(LIMITS, 'utf8') : '';
   const [, files = Infinity] = /^Max open files +(\d+)/m.exec(limits) ?? [];
   return Math.min(connections, Math.floor(Number(files) * share));

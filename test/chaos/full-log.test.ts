@@ -6,7 +6,7 @@ const { start } = brokers();
 const PAYLOAD = Buffer.alloc(10_000, 'x');
 
 describe('a full log', () => {
-  test('refuses tasks by name of the limit, and takes them again when what is in it was settled', async () => {
+  test('a full log refuses tasks with the name of the limit, and accepts them again once its tasks are settled', async () => {
     const { embedded } = await start({ data: { log: 'file', maxBytes: '2MiB' } });
     const address = `127.0.0.1:${embedded.grpcPort}`;
     await using requester = await connect({ address, agent: 'requester' });

@@ -63,7 +63,7 @@ async function fill(hub: Hub): Promise<number> {
   return accepted;
 }
 
-test('three brokers whose memory is full, one killed: the others take over, live, lose nothing, and go on', async () => {
+test('when one of three brokers with full memory is killed, the others take over, survive and lose nothing', async () => {
   nats = await NatsServer.start();
   const alone = await serve(0);
   const mark = memoryOf(alone, 'VmRSS') + HELD;
@@ -101,7 +101,7 @@ test('three brokers whose memory is full, one killed: the others take over, live
   for (let index = 0; index < MAILBOXES; index++)
     await (index % 2 === 0 ? one : two).work(`w-${index}`, () => 'done', { concurrency: 50 });
   await until(() => done >= accepted);
-  // They accept tasks again, without any help.
+  // They accept tasks again without intervention.
   await Promise.all([one, two].map((hub) => hub.request({ to: 'w-0', payload: PAYLOAD })));
 
   const peaks = survivors.map((survivor) => memoryOf(survivor, 'VmHWM'));

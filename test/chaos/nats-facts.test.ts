@@ -14,7 +14,7 @@ const SHARDS = 4;
 const BROKERS = 3;
 /** How many bytes pass through the log: make chaos PASS_MIB=2000. */
 const PASS = Number(process.env['PASS_MIB'] ?? 100) * MIB;
-/** The most bytes that all streams together may hold, except for those of the last seconds. */
+/** The size limit for all streams together, excluding the writes of the last seconds. */
 const BOUND = 32 * MIB;
 const PAYLOAD = Buffer.alloc(20_000, 'x');
 /** How often NATS must report the same size before it counts as quiet. */
@@ -57,7 +57,7 @@ async function asItShould(): Promise<void> {
   });
 }
 
-/** How many bytes NATS holds when nothing is written any more. */
+/** The bytes that NATS holds once writes have stopped. */
 async function atRest(): Promise<number> {
   let bytes = -1;
   let same = 0;
@@ -71,7 +71,7 @@ async function atRest(): Promise<number> {
   return bytes;
 }
 
-test(`streams and consumers stay as many as they were, whoever comes and goes, and ${PASS / MIB} MiB pass through`, async () => {
+test(`the number of streams and consumers stays constant while clients and brokers change and ${PASS / MIB} MiB pass through`, async () => {
   const cluster = await start(server, BROKERS, { shards: SHARDS, stop: { deadlineMs: '2s' } });
   const [one, two, three] = cluster.brokers as [TestBroker, TestBroker, TestBroker];
   const serving = (): boolean => cluster.served.reduce((sum, count) => sum + count) === SHARDS;
@@ -108,9 +108,9 @@ test(`streams and consumers stay as many as they were, whoever comes and goes, a
   while (sent * PAYLOAD.length < PASS) {
     const { outcomes } = await load.publishBatch(names.map((to) => ({ to, payload: PAYLOAD })));
     sent += outcomes.filter(({ error }) => !error).length;
-    // Few tasks are on their way at a time, so everything else that is stored is what truncation has left.
+    // Few tasks are in flight at a time, so everything else that is stored was left by truncation.
     await until(() => sent - done < 200);
-    // Seconds pass between two cuts of a log. In that time a fast machine writes more than the bound.
+    // Truncations are seconds apart. In that time a fast machine writes more than the bound.
     await until(async () => {
       const stored = storedBytes(await streamsOf(jsm));
       most = Math.max(most, stored);

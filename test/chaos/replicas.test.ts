@@ -23,13 +23,11 @@ const SEED = Number(process.env['SEED'] ?? 7);
 const SHARED = 'type:chaos';
 const BROKERS = 3;
 const SHARDS = 6;
-/** The longest time for which something is suspended, in milliseconds: long enough to be taken for dead. */
+/** The longest suspension, in milliseconds: long enough to be declared dead. */
 const STILL_MS = 4000;
-/**
- * How long it may take, after the last fault, until everything is whole, in milliseconds. A busy machine needs more.
- */
+/** The time to recover fully after the last fault, in milliseconds. A busy machine needs more. */
 const WHOLE_MS = Number(process.env['WHOLE_MS'] ?? 15_000);
-/** How long it may take until NATS is quiet. Logs are cut once a second, and lost consumers are removed after 30 s. */
+/** The time until NATS is idle. Logs are truncated once a second, and orphaned consumers are removed after 30 s. */
 const REST_MS = 90_000;
 
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-replicas-'));
@@ -54,7 +52,7 @@ function pause(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** The first broker reaches NATS through a network that fails. */
+/** The first broker reaches NATS through a faulty proxy. */
 function serve(index: number, port = '0'): ServeProcess {
   const urls = index === 0 ? proxies.map(({ address }) => address) : servers.map(({ url }) => url);
   return new ServeProcess(join(dir, `data-${index}`), [
@@ -148,7 +146,7 @@ test(
     for (let moment = 0; another(moment) && ledger.faults.length === 0; moment++) {
       await until(() => crews.every(({ connected }) => connected));
       await pause(random.below(1000));
-      // First each of them once, then any.
+      // First each kind of fault once, then random ones.
       const name = names[moment < names.length ? moment : random.below(names.length)]!;
       happened.push(name);
       await faults[name]!();

@@ -31,7 +31,7 @@ beforeAll(async () => {
     grpc: { port: 0 },
     http: { port: 0 },
     data: { log: 'memory' },
-    // A shard's log is cut whenever it has grown by a megabyte; with one shard, several times in a wave.
+    // A shard's log is truncated whenever it has grown by a megabyte; with one shard, several times in a wave.
     shards: 1,
     session: { graceMs: '100ms' },
     // Tasks end with their sessions.
@@ -98,8 +98,8 @@ async function wave(): Promise<Memory> {
   return ask('memory');
 }
 
-test(`${SESSIONS} sessions that were opened and dropped leave the memory where it was`, async () => {
-  // A warm-up: code is compiled, and tables grow to the size that a crowd needs. That goes on into the next wave.
+test(`${SESSIONS} sessions that are opened and dropped leak no memory`, async () => {
+  // A warm-up: code is compiled, and tables grow to their peak size. That continues into the next wave.
   await wave();
   const first = await wave();
   const second = await wave();

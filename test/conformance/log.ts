@@ -6,25 +6,25 @@ import { append, type Outcome, owner, readAll, Recorder, tasks } from '../suppor
 /** A log for one test. */
 export interface LogFixture {
   readonly log: Log;
-  /** Opens the store of the closed log again; undefined if nothing outlives the log. */
+  /** Reopens the store of the closed log; undefined if the log is not durable. */
   readonly reopen?: () => Promise<Log>;
   /** Removes everything. Called when the logs are closed. */
   readonly dispose: () => Promise<void>;
 }
 
-/** What a test needs of a log. */
+/** The settings that a test needs. */
 export interface LogWishes {
   readonly shards: number;
-  /** The most bytes that the log may hold. */
+  /** The size limit of the log, in bytes. */
   readonly maxBytes?: number;
 }
 
-/** Lets the event loop run `count` times, so that something unexpected would show. */
+/** Runs `count` event-loop iterations, so that an unexpected callback would occur. */
 async function turns(count: number): Promise<void> {
   for (let turn = 0; turn < count; turn++) await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Tests what every log promises; see `src/log/log.ts`. `make` creates an empty log. */
+/** Tests the contract of `src/log/log.ts`. `make` creates an empty log. */
 export function describeLog(name: string, make: (wishes: LogWishes) => Promise<LogFixture>): void {
   describe(name, () => {
     const open: Log[] = [];
@@ -49,7 +49,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
       for (const { dispose } of fixtures.splice(0)) await dispose();
     });
 
-    test('says how durable it is and how many shards it has', async () => {
+    test('a log reports its durability and its number of shards', async () => {
       const log = await fresh({ shards: 3 });
       expect(DURABILITY).toContain(log.durability);
       expect(log.shards).toBe(3);
@@ -61,7 +61,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
       expect(await readAll(log, 2)).toEqual([]);
     });
 
-    test('knows where a shard ends: from its store, unless readers have got all there is', async () => {
+    test('the last sequence number comes from the store, unless readers are never behind it', async () => {
       const log = await fresh();
       for (const text of ['a', 'b']) await append(log, 1, tasks(text));
       const last = (shard: number): Promise<unknown> =>
@@ -73,7 +73,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
     });
 
     describe('appending', () => {
-      test('numbers the records of each shard in the order of their appends', async () => {
+      test('the records of each shard are numbered in the order of their appends', async () => {
         const log = await fresh();
         const outcomes: Promise<Outcome>[] = [];
         for (let i = 0; i < 40; i++) outcomes.push(append(log, i % 4, tasks(`${i}`)));
@@ -86,7 +86,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         }
       });
 
-      test('answers each append exactly once, in order, and never before it returned', async () => {
+      test('each append completes exactly once, in order, and asynchronously', async () => {
         const log = await fresh();
         const answered: number[] = [];
         const all = Promise.withResolvers<void>();
@@ -105,7 +105,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(answered).toEqual(Array.from({ length: 500 }, (_, i) => i + 1));
       });
 
-      test('takes appends made in the middle of an answer', async () => {
+      test('an append from within the callback of another is accepted', async () => {
         const log = await fresh();
         const last = Promise.withResolvers<number>();
         const next = (error: HubError | undefined, sequence: number): void => {
@@ -118,7 +118,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(await readAll(log, 0)).toHaveLength(20);
       });
 
-      test('counts what a shard retains', async () => {
+      test('the extent counts the records and bytes that a shard retains', async () => {
         const log = await fresh();
         await append(log, 1, tasks('four'));
         await append(log, 1, owner('seven77'));
@@ -126,7 +126,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(log.extent(0)).toEqual({ first: 1, last: 0, bytes: 0 });
       });
 
-      test('keeps records of any content and of sizes from 0 to 4 MiB', async () => {
+      test('records of any content and of 0 to 4 MiB are stored unchanged', async () => {
         const log = await fresh();
         const all256 = String.fromCharCode(...Array.from({ length: 256 }, (_, i) => i));
         const texts = ['', 'a', all256, 'x'.repeat(100_000), `${all256.repeat(16 * 1024)}`, 'after'];
@@ -136,7 +136,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(seen.every(({ text }, i) => text === texts[i])).toBe(true);
       });
 
-      test('refuses a record that is too large, and stores nothing of it', async () => {
+      test('an oversized record is refused, and nothing of it is stored', async () => {
         const log = await fresh();
         const huge = { subject: 'tasks', bytes: new Uint8Array(32 * 1024 * 1024), id: 'huge' } as const;
         expect(await append(log, 0, huge)).toBe('invalid');
@@ -145,7 +145,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
     });
 
     describe('conditional appends', () => {
-      test('succeed only on top of the owner record they expect', async () => {
+      test('a conditional append succeeds only after the owner record that it expects', async () => {
         const log = await fresh();
         expect(await append(log, 0, owner('first', 0))).toBe(1);
         expect(await append(log, 0, tasks('between'))).toBe(2);
@@ -162,13 +162,13 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         ]);
       });
 
-      test('know only the owner of their own shard', async () => {
+      test('a conditional append compares only the owner records of its own shard', async () => {
         const log = await fresh();
         expect(await append(log, 0, owner('zero', 0))).toBe(1);
         expect(await append(log, 1, owner('one', 0))).toBe(1);
       });
 
-      test('of two owners on the same position, exactly one goes on', async () => {
+      test('of two owners that expect the same record, exactly one succeeds', async () => {
         const log = await fresh();
         let last = 0;
         for (let round = 0; round < 50; round++) {
@@ -180,7 +180,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(await readAll(log, 0)).toHaveLength(50);
       });
 
-      test('an unconditional owner record fences the former owner off, whenever it comes', async () => {
+      test('an unconditional owner record always fences the former owner', async () => {
         const log = await fresh();
         let former = (await append(log, 0, owner('epoch 1'))) as number;
         const accepted: number[] = [];
@@ -200,7 +200,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
     });
 
     describe('reading', () => {
-      test('gives subject and bytes of every record, then says once that it has caught up', async () => {
+      test('a reader gets the subject and bytes of every record, and then caughtUp once', async () => {
         const log = await fresh();
         await append(log, 0, tasks('a'));
         await append(log, 0, owner('b'));
@@ -216,7 +216,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         reading.stop();
       });
 
-      test('goes on with every new record, not later than right after its answer', async () => {
+      test('a reader gets every new record right after its ack at the latest', async () => {
         const log = await fresh();
         const recorder = new Recorder();
         log.read(0, 1, recorder);
@@ -228,7 +228,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(recorder.sequences).toEqual(Array.from({ length: 20 }, (_, i) => i + 1));
       });
 
-      test('begins where it is told to', async () => {
+      test('a reader starts at the given sequence number', async () => {
         const log = await fresh();
         await Promise.all(Array.from({ length: 10 }, (_, i) => append(log, 0, tasks(`${i}`))));
         expect((await readAll(log, 0, 7)).map(({ sequence }) => sequence)).toEqual([7, 8, 9, 10]);
@@ -242,7 +242,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(recorder.sequences).toEqual([12]);
       });
 
-      test('misses and repeats nothing, whenever it begins while others append', async () => {
+      test('a reader that starts during appends misses and repeats nothing', async () => {
         const log = await fresh();
         const total = 600;
         const recorders: Recorder[] = [];
@@ -268,7 +268,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         }
       });
 
-      test('gives many shards what is theirs, all at once', async () => {
+      test('concurrent readers of many shards each get their own records', async () => {
         const shards = 64;
         const log = await fresh({ shards });
         const appended: Promise<Outcome>[] = [];
@@ -284,7 +284,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         }
       });
 
-      test('ends at once when it is stopped', async () => {
+      test('a stopped reader gets nothing more', async () => {
         const log = await fresh();
         await Promise.all(Array.from({ length: 10 }, (_, i) => append(log, 0, tasks(`${i}`))));
         const recorder = new Recorder();
@@ -301,7 +301,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
     });
 
     describe('truncation', () => {
-      test('forgets what is below, and nothing else', async () => {
+      test('truncation removes the records below the given number, and no others', async () => {
         const log = await fresh();
         for (let i = 1; i <= 10; i++) await append(log, 0, i === 8 ? owner('owner') : tasks(`${i}`));
         log.truncate(0, 6);
@@ -312,7 +312,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(await append(log, 0, tasks('next'))).toBe(11);
       });
 
-      test('never forgets the last owner record', async () => {
+      test('truncation never removes the last owner record', async () => {
         const log = await fresh();
         await append(log, 0, owner('old'));
         await append(log, 0, owner('last'));
@@ -323,7 +323,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(await append(log, 0, owner('next', 2))).toBe(4);
       });
 
-      test('of everything leaves an empty shard that counts on', async () => {
+      test('a fully truncated shard continues its sequence numbers', async () => {
         const log = await fresh();
         await append(log, 0, tasks('a'));
         await append(log, 0, tasks('b'));
@@ -333,7 +333,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(await append(log, 0, tasks('c'))).toBe(3);
       });
 
-      test('does not disturb those who read', async () => {
+      test('truncation does not disturb readers', async () => {
         const log = await fresh();
         const text = 'x'.repeat(2000);
         await Promise.all(Array.from({ length: 1000 }, () => append(log, 0, tasks(text))));
@@ -352,7 +352,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
     });
 
     describe('a full store', () => {
-      test('refuses records, stores nothing of them, and takes them again once there is room', async () => {
+      test('a full store refuses records without storing them, and accepts them again once there is space', async () => {
         const log = await fresh({ maxBytes: 1024 * 1024 });
         const text = 'x'.repeat(10_000);
         const room = log.room();
@@ -376,7 +376,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
       });
     });
 
-    test('a full store takes what settles what it holds, whatever that is', async () => {
+    test('a full store accepts any record that settles tasks', async () => {
       const log = await fresh({ maxBytes: 256 * 1024 });
       const text = 'x'.repeat(10_000);
       let outcome: Outcome;
@@ -395,7 +395,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
     });
 
     describe('closing', () => {
-      test('finishes what was appended, and takes nothing any more', async () => {
+      test('closing finishes pending appends, and refuses new ones', async () => {
         const log = await fresh();
         const recorder = new Recorder();
         log.read(0, 1, recorder);
@@ -410,7 +410,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         await log.close();
       });
 
-      test('a durable log holds the same when it is opened again', async () => {
+      test('a durable log has the same records when it is reopened', async () => {
         const made = await fixture();
         const { log } = made;
         if (made.reopen === undefined) return;
@@ -437,7 +437,7 @@ export function describeLog(name: string, make: (wishes: LogWishes) => Promise<L
         expect(await append(again, 2, tasks('first'))).toBe(1);
       });
 
-      test('a durable log that was emptied counts on when it is opened again', async () => {
+      test('a durable log that was emptied continues its sequence numbers when it is reopened', async () => {
         const made = await fixture();
         if (made.reopen === undefined) return;
         for (let i = 0; i < 3; i++) await append(made.log, 0, tasks(`${i}`));

@@ -63,7 +63,7 @@ async function openBus(url: string, options: Partial<NatsBusOptions> = {}): Prom
   return bus;
 }
 
-/** What NATS itself says. */
+/** Queries NATS directly. */
 async function ask<T>(server: NatsServer, question: (jsm: JetStreamManager) => Promise<T>): Promise<T> {
   const nats = await connect({ servers: server.url });
   try {
@@ -87,7 +87,7 @@ function remove(store: NatsStore, key: string, revision: number): Promise<ErrorC
   return new Promise((resolve) => store.remove(key, revision, (error) => resolve(error?.code ?? 'done')));
 }
 
-/** Writes until it is written, as brokers do that get no answer. */
+/** Retries a write until it succeeds, as brokers do. */
 async function persist(store: NatsStore, key: string, value: string): Promise<void> {
   await until(async () => {
     const now = await get(store, key);
@@ -96,7 +96,7 @@ async function persist(store: NatsStore, key: string, value: string): Promise<vo
   });
 }
 
-/** What a watch has given. */
+/** Records what a watch reports. */
 class Watched {
   readonly values = new Map<string, string>();
   readonly changes: string[] = [];
@@ -122,7 +122,7 @@ class Watched {
 }
 
 describe('documents in NATS', () => {
-  test('are made, changed and removed by who knows the last revision only', async () => {
+  test('creating, changing and removing a document requires its last revision', async () => {
     const store = await openStore((await serve()).url);
     expect(await get(store, 'a')).toBeUndefined();
     const first = (await put(store, 'a', 'one', 0)) as number;
@@ -139,7 +139,7 @@ describe('documents in NATS', () => {
     expect(await put(store, 'a', 'again', 0)).toBeGreaterThan(second);
   });
 
-  test('are changed by one of many who try at once', async () => {
+  test('exactly one of many concurrent writes succeeds', async () => {
     const server = await serve();
     const stores = await Promise.all([1, 2, 3].map(() => openStore(server.url)));
     let revision = 0;
@@ -152,7 +152,7 @@ describe('documents in NATS', () => {
     }
   });
 
-  test('of different prefixes are apart', async () => {
+  test('documents with different prefixes are isolated', async () => {
     const server = await serve();
     const one = await openStore(server.url);
     const other = await openStore(server.url, { prefix: 'u' });
@@ -160,7 +160,7 @@ describe('documents in NATS', () => {
     expect(await get(other, 'a')).toBeUndefined();
   });
 
-  test('are in a bucket as NATS knows them, read from the leader', async () => {
+  test('documents are stored in a standard key-value bucket, and read from the leader', async () => {
     const server = await serve();
     const store = await openStore(server.url);
     await put(store, 'member.a', 'one', 0);
@@ -172,7 +172,7 @@ describe('documents in NATS', () => {
     expect(config).toMatchObject({ allow_direct: false, max_msgs_per_subject: 1, num_replicas: 1 });
   });
 
-  test('are refused in a bucket of somebody else', async () => {
+  test('a bucket of another application is refused', async () => {
     const server = await serve();
     const nats = await connect({ servers: server.url });
     await nats.jetstream().views.kv('t-cluster');
@@ -180,7 +180,7 @@ describe('documents in NATS', () => {
     await expect(openStore(server.url)).rejects.toMatchObject({ code: 'precondition' });
   });
 
-  test('say that NATS does not answer', async () => {
+  test('operations fail as unavailable if NATS does not respond', async () => {
     const server = await serve();
     const store = await openStore(server.url);
     await server.kill();
@@ -191,7 +191,7 @@ describe('documents in NATS', () => {
 });
 
 describe('a watch', () => {
-  test('gives all there is, is ready, and gives what changes', async () => {
+  test('a watch reports all documents, then ready, then changes', async () => {
     const server = await serve();
     const store = await openStore(server.url);
     const empty = new Watched(store);
@@ -211,7 +211,7 @@ describe('a watch', () => {
     expect([empty.ready, full.ready]).toEqual([1, 1]);
   });
 
-  test('gives what has changed while its connection was broken, also what is gone', async () => {
+  test('a watch reports changes and removals that it missed while disconnected', async () => {
     const server = await serve();
     const store = await openStore(server.url);
     for (const key of ['a', 'b', 'c']) await put(store, key, 'one', 0);
@@ -222,7 +222,7 @@ describe('a watch', () => {
     proxy.stall(true);
     await persist(store, 'a', 'two');
     for (const key of ['b', 'c']) await remove(store, key, ((await get(store, key)) as Stored).revision);
-    // Nothing is left of one of them.
+    // One of the keys does not even leave a tombstone.
     await ask(server, (jsm) => jsm.streams.purge('KV_t-cluster', { filter: '$KV.t-cluster.b' }));
     await put(store, 'd', 'one', 0);
     proxy.stall(false);
@@ -231,7 +231,7 @@ describe('a watch', () => {
     expect(watched.ready).toBe(1);
   });
 
-  test('goes on when the server was killed and started again', async () => {
+  test('a watch continues after the server is killed and restarted', async () => {
     const server = await serve();
     const [store, other] = [await openStore(server.url), await openStore(server.url)];
     const watched = new Watched(store);
@@ -244,7 +244,7 @@ describe('a watch', () => {
     await until(() => watched.all === 'a=two b=one');
   });
 
-  test('goes on when its consumer is gone', async () => {
+  test('a watch continues after its consumer is deleted', async () => {
     const server = await serve();
     const store = await openStore(server.url);
     const watched = new Watched(store);
@@ -258,7 +258,7 @@ describe('a watch', () => {
     await until(() => watched.all === 'a=one');
   });
 
-  test('goes on in a new bucket when somebody has deleted it, with revisions that rise', async () => {
+  test('a watch recreates a deleted bucket, with higher revisions', async () => {
     const server = await serve();
     const store = await openStore(server.url);
     const watched = new Watched(store);
@@ -273,7 +273,7 @@ describe('a watch', () => {
     await until(() => watched.all === 'a=two');
   });
 
-  test('clears away what is left of documents that were removed long ago', async () => {
+  test('a watch purges old tombstones', async () => {
     const server = await serve();
     const store = await openStore(server.url);
     const revision = (await put(store, 'a', 'one', 0)) as number;
@@ -290,11 +290,11 @@ describe('a watch', () => {
     expect(await put(store, 'a', 'two', 0)).toBeGreaterThan(revision);
   });
 
-  test('and changes go on when one of three servers dies', async () => {
+  test('watches and writes continue when one of three servers crashes', async () => {
     const servers = await NatsServer.cluster(3);
     ends.push(() => Promise.all(servers.map((server) => server.remove())));
     const urls = servers.map(({ url }) => url);
-    // They say that they are ready before they have a leader.
+    // The servers report readiness before they have a leader.
     let store: NatsStore | undefined;
     await until(async () => {
       store = await openStore(urls[0]!, { servers: urls, replicas: 3 }).catch(() => undefined);
@@ -311,7 +311,7 @@ describe('a watch', () => {
 });
 
 describe('a bus over NATS', () => {
-  test('gives every message to exactly its subject, in order, also its own', async () => {
+  test('the bus delivers every message to exactly its subject, in order, including to the sender', async () => {
     const server = await serve();
     const [one, other] = [await openBus(server.url), await openBus(server.url)];
     const heard: string[] = [];
@@ -320,7 +320,7 @@ describe('a bus over NATS', () => {
     other.subscribe('a', () => heard.push('a'));
     const foreign = await openBus(server.url, { prefix: 'u' });
     foreign.subscribe('a.b', () => heard.push('foreign'));
-    // What one has published is behind what it has subscribed; the others must be known to the server, too.
+    // A client's publishes follow its own subscriptions, but the server must know those of the other clients, too.
     for (const bus of [other, foreign]) await roundTrip(bus);
     for (let n = 0; n < 100; n++) one.publish('a.b', Buffer.from(`${n}`));
     await until(() => heard.length === 200);
@@ -329,13 +329,13 @@ describe('a bus over NATS', () => {
     expect(heard.filter((each) => each.startsWith('other'))).toEqual(numbers.map((n) => `other ${n}`));
   });
 
-  test('gives bytes that belong to the receiver, and nothing after stop', async () => {
+  test('the bus delivers bytes that the receiver owns, and nothing after stop', async () => {
     const bus = await openBus((await serve()).url);
     const heard: Buffer[] = [];
     const subscription = bus.subscribe('a', (bytes) => heard.push(bytes));
     for (let n = 0; n < 10; n++) bus.publish('a', Buffer.alloc(40_000, n));
     await until(() => heard.length === 10);
-    // None of them keeps alive what came beside it.
+    // No message retains the socket buffer that it arrived in.
     expect(heard.map(({ buffer }) => buffer.byteLength)).toEqual(Array<number>(10).fill(40_000));
     subscription.stop();
     bus.publish('a', Buffer.alloc(100));
@@ -343,7 +343,7 @@ describe('a bus over NATS', () => {
     expect(heard).toHaveLength(10);
   });
 
-  test('says when it is cut off and when it is back, and hears again then', async () => {
+  test('the bus reports a disconnect and a reconnect, and then delivers again', async () => {
     const server = await serve();
     const bus = await openBus(server.url);
     const states: boolean[] = [];
@@ -365,7 +365,7 @@ describe('a bus over NATS', () => {
 });
 
 describe('a cluster over NATS', () => {
-  test('agrees, notices who is gone, and survives a restart of the server', async () => {
+  test('brokers over NATS agree on an assignment, detect a failure, and survive a restart of the server', async () => {
     const server = await serve();
     const members = await Promise.all(['a', 'b', 'c'].map((id) => join(server, id)));
     const counts = (cluster: Membership): string => {
@@ -381,7 +381,7 @@ describe('a cluster over NATS', () => {
   });
 });
 
-/** Resolves when the server has taken everything that was said before. */
+/** Resolves when the server has processed everything that was published before. */
 async function roundTrip(bus: NatsBus): Promise<void> {
   const subject = `trip${systemRandom.token(4)}`;
   await new Promise<void>((resolve) => {

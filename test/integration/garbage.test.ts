@@ -6,8 +6,8 @@ import { Rig } from '../bench/rig.ts';
 
 const rig = new Rig({ quick: true, folder: tmpdir(), profile: undefined, match: '', tell() {} });
 
-// Otherwise there is a full collection every few seconds. One Map or array in the wrong place is enough, see `ChurnMap`.
-test('of the tasks that pass through a broker on NATS, next to nothing reaches the old generation', async () => {
+// Otherwise there is a full collection every few seconds. One misplaced Map or array is enough; see `ChurnMap`.
+test('tasks that pass through a broker on NATS leave almost nothing in the old generation', async () => {
   await withNats(({ url }) =>
     rig.broker({ 'data-log': 'jetstream', 'nats-servers': url }, ({ child, port }) =>
       rig.load(async (load) => {
@@ -19,7 +19,7 @@ test('of the tasks that pass through a broker on NATS, next to nothing reaches t
             tasks += (await load.ask('nativeLoad', { ...shape, first: 1e8 * ++turns })).tasks;
           return tasks;
         };
-        // Until the shards remember as many ids as they ever will.
+        // Warm up until the deduplication windows are full.
         await pass(1_200_000);
         await child.ask('usage', { collect: true });
         const before = await child.ask('oldBytes', undefined);
@@ -28,7 +28,7 @@ test('of the tasks that pass through a broker on NATS, next to nothing reaches t
         const after = await child.ask('oldBytes', undefined);
         const { pauses } = await child.ask('usage', { collect: false });
         expect(pauses.longestMajorMs).toBe(0);
-        // Its record alone has 200 bytes for each.
+        // The log record alone has 200 bytes per task.
         expect((after - before) / tasks).toBeLessThan(100);
       }),
     ),

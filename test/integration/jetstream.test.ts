@@ -27,13 +27,13 @@ async function hubOf({ embedded }: TestBroker, agent?: string): Promise<Hub> {
   return hub;
 }
 
-/** On a log that nobody else has. */
+/** Settings for a log with a unique prefix. */
 function onNats(): Settings {
   return { data: { log: 'jetstream' }, nats: { servers: server.url, streamPrefix: `broker-${++logs}` } };
 }
 
 describe('a broker whose log is in NATS', () => {
-  test('brings tasks to workers and results back, and says how durable they are', async () => {
+  test('a broker on JetStream delivers tasks and results, and reports their durability', async () => {
     const broker = await start(onNats());
     const worker = await hubOf(broker);
     await worker.work('type:shout', (task) => task.text().toUpperCase());
@@ -50,7 +50,7 @@ describe('a broker whose log is in NATS', () => {
     });
   });
 
-  test('finds everything again when it is started again', async () => {
+  test('a broker on JetStream recovers its state after a restart', async () => {
     const broker = await start(onNats());
     const before = await hubOf(broker, 'planner');
     const ids = Array.from({ length: 50 }, (_, index) => `task-${index}`);
@@ -64,7 +64,7 @@ describe('a broker whose log is in NATS', () => {
     expect(seen.sort()).toEqual(ids.sort());
   });
 
-  test('lives through the death of NATS, and loses and repeats nothing', async () => {
+  test('a broker on JetStream survives a crash of NATS without losing or repeating a task', async () => {
     const broker = await start(onNats());
     const hub = await hubOf(broker, 'planner');
     const worker = await hubOf(broker);

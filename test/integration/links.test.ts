@@ -18,7 +18,7 @@ afterEach(async () => {
   for (const end of ends.splice(0).reverse()) await end();
 });
 
-/** Says rising numbers with padding as long as its link is ready, and keeps those that it hears, by link. */
+/** Sends increasing numbers with padding while its link is ready, and records what it receives on each link. */
 class Talker implements LinkListener {
   readonly heard: { next: number; bytes: number; inOrder: boolean }[] = [];
   private readonly padding: number;
@@ -56,7 +56,7 @@ class Talker implements LinkListener {
     this.link = undefined;
   }
 
-  /** A hundred operations in each turn, or as many as fit. */
+  /** Sends up to a hundred operations per event-loop iteration. */
   private talk(link: Link): void {
     if (this.link !== link || !link.ready || this.stopped) return;
     for (let count = 0; count < 100 && link.ready; count++) {
@@ -103,33 +103,33 @@ async function pair(
   return { proxy, server, edge, owner };
 }
 
-/** Waits until much more than the credit has come through both ways, on a link after the first `lives`. */
+/** Waits until much more than the credit has passed in both directions, on a link after the first `lives`. */
 async function flow(edge: Talker, owner: Talker, lives: number): Promise<void> {
   const both = [edge, owner];
   await until(() => both.every(({ heard }) => heard.slice(lives).some(({ bytes }) => bytes > 20 * MIB)));
   expect(both.flatMap(({ heard }) => heard).filter(({ inOrder }) => !inOrder)).toEqual([]);
 }
 
-test('a link over NATS carries all that its credit lets through, in order, and loses nothing', async () => {
+test('a link over NATS delivers everything within its credit, in order', async () => {
   const { edge, owner } = await pair(200);
   await flow(edge, owner, 0);
   expect([edge.heard.length, owner.heard.length]).toEqual([1, 1]);
 });
 
-test('operations of 4 MiB fit into the messages of NATS', async () => {
+test('operations of 4 MiB fit into NATS messages', async () => {
   const { edge, owner } = await pair(4 * MIB);
   await flow(edge, owner, 0);
   expect([edge.heard.length, owner.heard.length]).toEqual([1, 1]);
 });
 
-test('a connection that breaks loses what was under way, and both begin anew on another link', async () => {
+test('after a broken connection, both brokers continue on a new link', async () => {
   const { proxy, edge, owner } = await pair(200);
   await flow(edge, owner, 0);
   proxy.cut();
   await flow(edge, owner, 1);
 });
 
-test('a connection that stalls is given up by both, and they begin anew when it is back', async () => {
+test('both brokers close a stalled link, and open a new one when the connection recovers', async () => {
   const { proxy, edge, owner } = await pair(200);
   await flow(edge, owner, 0);
   proxy.stall(true);
@@ -138,7 +138,7 @@ test('a connection that stalls is given up by both, and they begin anew when it 
   await flow(edge, owner, 1);
 });
 
-test('NATS may be killed and started again', async () => {
+test('links recover after NATS is killed and restarted', async () => {
   const { server, edge, owner } = await pair(200);
   await flow(edge, owner, 0);
   await server.kill();
@@ -146,7 +146,7 @@ test('NATS may be killed and started again', async () => {
   await flow(edge, owner, 1);
 });
 
-test('a question over NATS is answered', async () => {
+test('an RPC over NATS gets its response', async () => {
   const server = await NatsServer.start({ jetstream: false });
   ends.push(() => server.remove());
   const parts = { clock: systemClock, random: systemRandom, logger: silent };
@@ -161,7 +161,7 @@ test('a question over NATS is answered', async () => {
         error ? reject(error) : resolve(response.toString()),
       );
     });
-  // Its own question comes after its subscription, so from then on NATS brings it those of others.
+  // Its own request follows its subscription, so NATS has registered the subscription by then.
   expect(await doubled(far, 'x')).toBe('xx');
   const half = systemRandom.token(MIB);
   expect(await doubled(near, half)).toBe(half + half);

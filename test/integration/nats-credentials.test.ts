@@ -26,7 +26,7 @@ let server: NatsServer;
 const [old, fresh, other, system] = [newNatsSeed(), newNatsSeed(), newNatsSeed(), newNatsSeed()];
 const keyOf = (seed: string): string => natsPublicKey(seed)!;
 
-/** Who the servers know, as the operator tells them. */
+/** The users of the servers, as the operator configures them. */
 function knows(current: string, differs: { next?: string; former?: string } = {}): string {
   const natsKeys: NatsKeys = {
     current: keyOf(current),
@@ -46,7 +46,7 @@ function knows(current: string, differs: { next?: string; former?: string } = {}
     issuer: undefined,
     natsKeys,
   });
-  // Only who may come in, and how; the rest is of this machine.
+  // Use only the authorization settings; the others are local.
   return text.slice(text.indexOf('authorization {'), text.indexOf('\njetstream {')).replaceAll(NATS_TLS, dir);
 }
 
@@ -81,7 +81,7 @@ async function hubOf({ embedded }: TestBroker, agent: string): Promise<Hub> {
   return hub;
 }
 
-/** As whom each broker says that it is logged in. */
+/** The NATS user that each broker reports. */
 async function users({ brokers }: TestCluster): Promise<(string | undefined)[]> {
   return Promise.all(
     brokers.map(async ({ embedded }) => {
@@ -94,7 +94,7 @@ async function users({ brokers }: TestCluster): Promise<(string | undefined)[]> 
 const all = (key: string) => async (cluster: TestCluster) =>
   (await users(cluster)).every((user) => user === key);
 
-test('over encrypted connections the credential is exchanged under load, as the operator does it: no task is lost, and in the end the former one is no good', async () => {
+test('rotating NATS credentials over TLS under load, as the operator does, loses no task and revokes the old ones', async () => {
   server = await NatsServer.start({ more: knows(old), maxStore: 2 ** 40 });
   hand(old);
   const cluster = await start(server, 2, {
@@ -112,7 +112,7 @@ test('over encrypted connections the credential is exchanged under load, as the 
   const [one, two] = cluster.brokers as [TestBroker, TestBroker];
   const busy = await steadyLoad(await hubOf(one, 'asker'), await hubOf(two, 'worker'));
 
-  // Too early: nobody knows it. The brokers stay who they are.
+  // The servers don't know the new user yet, so the brokers keep the old one.
   hand(other);
   await until(() => server.log.includes('authentication error'));
   expect(await users(cluster)).toEqual([keyOf(old), keyOf(old)]);
@@ -123,7 +123,7 @@ test('over encrypted connections the credential is exchanged under load, as the 
   await until(() => all(keyOf(fresh))(cluster));
   await server.reload(knows(fresh));
 
-  // A broker that comes now has only the new one; and one that has the old one does not come in.
+  // A broker that starts now is accepted with the new credentials, and refused with the old ones.
   const third = await cluster.add();
   await until(() => third.broker.owners.length > 0);
   expect(await busy.stop()).toBeGreaterThan(0);

@@ -81,7 +81,7 @@ async function plainServer(): Promise<{ url: string; received: string; ended: nu
 }
 
 describe('tls:// in nats.servers', () => {
-  test('refuses a NATS server without TLS, and the error says why', async () => {
+  test('tls:// refuses a NATS server without TLS, and the error says why', async () => {
     const { url } = await serve(USERS);
     await expect(connect([`tls://${url}`], { user: 'joe', password: PASSWORD })).rejects.toMatchObject({
       code: 'precondition',
@@ -89,7 +89,7 @@ describe('tls:// in nats.servers', () => {
     });
   });
 
-  test('sends nothing in clear text to any server of a mixed list', async () => {
+  test('tls:// sends no clear text to any server of a mixed list', async () => {
     const [first, second] = [await plainServer(), await plainServer()];
     await expect(connect([`tls://${LOGIN}@${first.url}`, `nats://${second.url}`])).rejects.toMatchObject({
       code: 'precondition',
@@ -98,7 +98,7 @@ describe('tls:// in nats.servers', () => {
     expect([first.received, second.received]).toEqual(['', '']);
   });
 
-  test('sends nothing in clear text to a server that is discovered later', async () => {
+  test('tls:// sends no clear text to a server that is discovered later', async () => {
     const plain = await plainServer();
     const { first, join } = await growingCluster(`${USERS}\n${tlsBlock('IP:127.0.0.1')}`);
     // Not with nats.caFile, which would require TLS by itself.
@@ -166,20 +166,20 @@ describe('credentials in a URL of nats.servers', () => {
   test.each([
     ['user and password', USERS, LOGIN],
     ['token', 'authorization { timeout: 30, token: "a/token" }', 'a%2Ftoken'],
-  ])('log in with %s, also on servers whose URLs have none', async (_, more, login) => {
+  ])('a URL logs in with %s, even on servers whose URLs have no credentials', async (_, more, login) => {
     const { url } = await serve(more);
     await expect(connect([url])).rejects.toMatchObject({ code: 'unauthenticated' });
     expect((await connect([`nats://${login}@${url}`])).getServer()).toBe(url);
     expect((await connect([`nats://${login}@127.0.0.1:${await freePort()}`, url])).getServer()).toBe(url);
   });
 
-  test('yield to credentials in other keys', async () => {
+  test('credentials in other keys take precedence over those in a URL', async () => {
     const { url } = await serve(USERS);
     const nats = await connect([`nats://joe:outdated@${url}`], { user: 'joe', password: PASSWORD });
     expect(nats.getServer()).toBe(url);
   });
 
-  test('appear in no error, whether NATS refuses them or they differ', async () => {
+  test('credentials in a URL appear in no error, whether NATS refuses them or they differ', async () => {
     const { url } = await serve(USERS);
     const refused = await connect([`nats://joe:secret@${url}`]).catch((error: unknown) => error);
     const differing = await connect([`nats://secret1@${url}`, `nats://secret2@${url}`]).catch(

@@ -50,8 +50,12 @@ describe('a PubAck with sequence 0', () => {
   }
 
   test.each([
-    ['makes the log send the append again until it has a sequence', [0, 0, 7], 7],
-    ['leaves an append undecided if no other answer follows', [0], 'unavailable'],
+    ['a PubAck with sequence 0 makes the log resend the append until it has a sequence', [0, 0, 7], 7],
+    [
+      'a PubAck with sequence 0 leaves the outcome of an append unknown if no other follows',
+      [0],
+      'unavailable',
+    ],
   ])('%s', async (_, sequences, outcome) => {
     const { url } = await fixtures.server();
     const log = await fixtures.log(url);
@@ -59,7 +63,7 @@ describe('a PubAck with sequence 0', () => {
     expect(await append(log, 0, tasks('task'))).toBe(outcome);
   });
 
-  test('leaves a write to the key-value store undecided, and the write is not repeated', async () => {
+  test('a PubAck with sequence 0 leaves the outcome of a key-value write unknown, and the write is not repeated', async () => {
     const { url } = await fixtures.server();
     const store = await fixtures.store(url);
     const writes = await replaceStream(url, bucketStream('t'), `${bucketSubjects('t')}key`, [0]);
@@ -81,7 +85,7 @@ describe('the version of NATS', () => {
     ),
   });
 
-  test('causes a warning below 2.11 only, and a log without replicas opens with any', async () => {
+  test('only NATS below 2.11 causes a warning, and a log without replicas still opens', async () => {
     const server = await fixtures.server();
     const warned: string[] = [];
     for (const version of ['2.10.0', '2.10.29', '2.11.0-RC.1', '2.11.0', '2.100.0', '3.0.0']) {
@@ -93,7 +97,7 @@ describe('the version of NATS', () => {
     expect(warned).toEqual(['2.10.0', '2.10.29']);
   });
 
-  test('below 2.10 is refused as too old for any log', async () => {
+  test('NATS below 2.10 is refused as too old for any log', async () => {
     const ancient = await disguise(await fixtures.server(), { version: '2.9.25' });
     await expect(fixtures.log(ancient)).rejects.toMatchObject({
       code: 'precondition',
@@ -101,7 +105,7 @@ describe('the version of NATS', () => {
     });
   });
 
-  test('below 2.11 prevents new replicated streams and buckets', async () => {
+  test('NATS below 2.11 prevents new replicated streams and buckets', async () => {
     const server = await fixtures.server();
     const old = await disguise(server, OLD);
     await expect(fixtures.log(old, { replicas: 3 })).rejects.toMatchObject(refusal('creating'));
@@ -109,7 +113,7 @@ describe('the version of NATS', () => {
     expect(await streamNames(await fixtures.client(server.url))).toEqual([]);
   });
 
-  test('below 2.11 prevents raising the replicas of streams and buckets', async () => {
+  test('NATS below 2.11 prevents raising the replicas of streams and buckets', async () => {
     const old = await disguise(await fixtures.server(), OLD);
     await fixtures.log(old);
     await fixtures.store(old);
@@ -117,7 +121,7 @@ describe('the version of NATS', () => {
     await expect(fixtures.store(old, { replicas: 3 })).rejects.toMatchObject(refusal('raising'));
   });
 
-  test('is checked on every configured server that can be reached', async () => {
+  test('the version is checked on every reachable configured server', async () => {
     const server = await fixtures.server();
     const servers = [server.url, await disguise(server, OLD), `127.0.0.1:${await freePort()}`];
     await expect(fixtures.log(server.url, { servers, replicas: 3 })).rejects.toMatchObject(
@@ -125,7 +129,7 @@ describe('the version of NATS', () => {
     );
   });
 
-  test('is checked on servers that are only advertised', async () => {
+  test('the version is checked on servers that are only advertised', async () => {
     const server = await fixtures.server();
     const current = await disguise(server, { connect_urls: [await disguise(server, OLD)] });
     const { logger, lines } = recordingLogger();

@@ -7,7 +7,7 @@ import { TestTerminal } from '../support/terminal.ts';
 
 const hub = brokers();
 
-test('a single damaged byte stops a broker, which goes on without that task once its folder is repaired', async () => {
+test('a single damaged byte stops a broker, which starts without that task once its folder is repaired', async () => {
   const broker = await hub.start({ data: { log: 'file' } });
   const publish = (id: string) =>
     broker.call(Broker.method.publish, { tasks: [{ id, to: 'planner', payload: Buffer.from(`for ${id}`) }] });

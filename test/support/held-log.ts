@@ -5,19 +5,19 @@ import { TextCache } from '../../src/wire/codec/text-cache.ts';
 
 type Done = Parameters<Log['append']>[2];
 
-/** An append that waits for the test to answer it. */
+/** An append that waits for the test to complete it. */
 export interface Held {
   readonly shard: number;
   readonly append: Append;
   readonly done: Done;
 }
 
-/** A log that answers when the test tells it to. */
+/** A log whose appends complete when the test says so. */
 export class HeldLog implements Log {
   readonly durability = 'memory';
   readonly generation = 'held';
   readonly shards: number;
-  /** Everything that was appended, answered or not. */
+  /** All appends, completed or not. */
   readonly appends: Held[] = [];
   private answered = 0;
   private sequence = 0;
@@ -26,7 +26,7 @@ export class HeldLog implements Log {
     this.shards = shards;
   }
 
-  /** Number of appends that wait for an answer. */
+  /** The number of pending appends. */
   get waiting(): number {
     return this.appends.length - this.answered;
   }
@@ -35,13 +35,13 @@ export class HeldLog implements Log {
     this.appends.push({ shard, append, done });
   }
 
-  /** Stores the append that has waited longest, and returns its sequence number. */
+  /** Stores the oldest pending append, and returns its sequence number. */
   store(): number {
     this.next().done(undefined, ++this.sequence);
     return this.sequence;
   }
 
-  /** Refuses the append that has waited longest. */
+  /** Refuses the oldest pending append. */
   refuse(code: HubError['code']): void {
     this.next().done(new HubError(code, `the log says ${code}`), 0);
   }
@@ -85,7 +85,7 @@ export function operations(record: Uint8Array): string[] {
   return read(record).said;
 }
 
-/** The postings of an owner record. */
+/** The outbox messages of an owner record. */
 export function postings(record: Uint8Array): OutboxMessageFields[] {
   return read(record).posted;
 }

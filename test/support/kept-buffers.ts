@@ -1,7 +1,7 @@
 import { NodeProcess } from '../../src/obs/process.ts';
 import { VirtualClock } from './clock.ts';
 
-/** How many bytes of buffers are in use after `act` that were not before. */
+/** The bytes of buffers that `act` leaves allocated. */
 export function keptBuffers(act: () => void): number {
   const probe = new NodeProcess(new VirtualClock());
   const used = (): number => {

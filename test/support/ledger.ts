@@ -1,29 +1,29 @@
-/** What has become of a task, as seen by its publisher and its worker. */
+/** The state of a task, as seen by its publisher and its worker. */
 interface Entry {
   readonly lane: string;
   readonly place: number;
   acknowledged: boolean;
   refused: boolean;
   deliveries: number;
-  /** Deliveries that the worker has not given back: it is working on them, or has done them. */
+  /** Deliveries that the worker has not failed: it is working on them, or has completed them. */
   taken: number;
   ended: boolean;
   /** Unix milliseconds. */
   endedAt: number;
 }
 
-/** How long a delivery that was on its way when its task ended may be held up, by a process that is suspended. */
+/** How long a suspended process may delay a delivery that was in flight when its task ended. */
 const LATE_MS = 30_000;
 
 /**
- * Keeps account of every task, and finds what must never happen.
+ * Tracks every task, and detects violations of the delivery guarantees.
  *
  * A lane is a sequence of tasks that keep their order: those of one publisher for one mailbox with one priority. Calls
- * must be made in the order in which things happened. For lanes whose publisher, worker and requester share a session,
- * that is the broker's own order.
+ * must be made in the order of the events. For lanes whose publisher, worker and requester share a session, that is the
+ * broker's own order.
  */
 export class Ledger {
-  /** What has gone wrong, in words. */
+  /** Descriptions of the violations. */
   readonly faults: string[] = [];
   acknowledged = 0;
   /** Tasks that were published, and have neither been refused nor ended. */
@@ -92,7 +92,7 @@ export class Ledger {
       this.faults.push(`${id} is delivered long after its end`);
     if (!this.strict(task.lane)) return;
     if (task.ended) this.faults.push(`${id} is delivered after its end was acknowledged`);
-    // A task that was on its way when the broker died counts as delivered, and may come back at any later time.
+    // A task that was in flight when the broker died counts as delivered, and may be redelivered at any later time.
     if (task.deliveries > 1 || delivery > 1) return;
     const newest = this.newest.get(task.lane);
     if (newest !== undefined && task.place < newest.place) {

@@ -11,14 +11,14 @@ export interface Seen {
 /** The outcome of an append: its sequence number, or the code of the error. */
 export type Outcome = number | HubError['code'];
 
-/** Keeps everything it receives, and checks what every reader may rely on. */
+/** A reader that records what it receives, and checks the contract of `LogReader`. */
 export class Recorder implements LogReader {
   readonly seen: Seen[] = [];
   error: HubError | undefined;
-  /** How many records it had received when it was told that it had caught up. */
+  /** The number of records that it had received at `caughtUp`. */
   caughtUpAt: number | undefined;
   onRecord: (sequence: number) => void = () => {};
-  /** The first broken promise. Some logs catch what a reader throws, so {@link until} throws it again. */
+  /** The first contract violation. Some logs catch what a reader throws, so {@link until} throws it again. */
   #broken: Error | undefined;
   #waiting: { until: () => boolean; resolve: () => void }[] = [];
 

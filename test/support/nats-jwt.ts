@@ -42,7 +42,7 @@ export function natsOperator(jetstream: object = UNLIMITED): {
   };
 }
 
-/** A JWT in which `issuer` states claims about `subject`. */
+/** A JWT with claims about `subject`, signed by `issuer`. */
 function said(issuer: Key, subject: Key, nats: object): string {
   const claims = {
     jti: randomUUID(),

@@ -17,7 +17,7 @@ import { join } from 'node:path';
 
 const TOOLS = `${import.meta.dirname}/../../.tools/bin`;
 
-/** How a server differs from the default. */
+/** Options of a {@link NatsServer}. */
 export interface NatsServerOptions {
   /** Default: `nats-server`, the current version. Only `make e2e` builds the other one. */
   readonly binary?: 'nats-server' | 'nats-server-2.10';
@@ -27,9 +27,9 @@ export interface NatsServerOptions {
   readonly sync?: 'always' | '1s';
   /** Default: 8 MiB. */
   readonly maxPayload?: number;
-  /** The most bytes in its store. Default: 1 GiB. */
+  /** The size limit of its store, in bytes. Default: 1 GiB. */
   readonly maxStore?: number;
-  /** The folder in which it makes its own. Default: that for temporary files. */
+  /** The parent of its folder. Default: the temporary folder. */
   readonly folder?: string | undefined;
   /** More lines for the configuration file. */
   readonly more?: string;
@@ -123,7 +123,7 @@ export class NatsServer {
     return this.child?.pid;
   }
 
-  /** Starts the server, again if necessary, with what is in its store. On another `port`, clients don't find it. */
+  /** Starts or restarts the server with its existing store. On another `port`, clients don't find it. */
   async start(port?: number): Promise<void> {
     const child = spawn(
       join(TOOLS, this.binary),
@@ -141,7 +141,7 @@ export class NatsServer {
     });
   }
 
-  /** Kills the server, as in a crash. What the operating system has of its store is kept. */
+  /** Kills the server, as in a crash. The page cache keeps its unflushed writes. */
   kill(): Promise<void> {
     return this.end('SIGKILL');
   }
@@ -160,7 +160,7 @@ export class NatsServer {
     await ended;
   }
 
-  /** Shuts the server down like a pod that ends: it closes its store at once, and its connections little by little. */
+  /** Shuts the server down like a terminating pod: it closes its store at once, and its connections gradually. */
   async retire(): Promise<void> {
     this.child?.kill('SIGUSR2');
     while (!this.said.includes('JetStream Shutdown')) await new Promise((resolve) => setTimeout(resolve, 20));
@@ -199,12 +199,12 @@ export class NatsServer {
   }
 }
 
-/** Below the range of ephemeral ports, so that nobody takes the port of a server that restarts. */
+/** Below the range of ephemeral ports, so that the port of a restarting server stays free. */
 const PORTS = { first: 10_000, last: 32_000, apart: 8 };
 let nextPort =
   PORTS.first + PORTS.apart * Math.floor((Math.random() * (PORTS.last - PORTS.first)) / PORTS.apart);
 
-/** A port that nobody else uses, now or later; nor the seven after it. */
+/** Reserves a free port, and the seven after it. */
 export async function freePort(): Promise<number> {
   for (;;) {
     const port = nextPort;

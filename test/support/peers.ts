@@ -7,7 +7,7 @@ import { HubError, toHubError } from '../../src/std/errors.ts';
 
 const NOTHING = Buffer.alloc(0);
 
-/** Brokers in one process that can ask each other. The test says who serves which shard. */
+/** Brokers in one process with RPC between them. The test decides which one serves each shard. */
 export class Neighbourhood {
   readonly claims = new Map<number, Claim>();
   readonly neighbours = new Map<string, Neighbour>();
@@ -47,9 +47,9 @@ export class Neighbour implements Peers {
   readonly owners = new Map<number, object>();
   /** Whether the others can reach it. */
   live = true;
-  /** It receives questions, but its answers are lost. */
+  /** It receives requests, but its responses are lost. */
   mute = false;
-  /** The questions that it has received, in order. */
+  /** The methods that were called on it, in order. */
   readonly heard: string[] = [];
   readonly cluster: Cluster;
   private readonly answerers = new Map<string, RpcHandler>();

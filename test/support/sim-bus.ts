@@ -7,11 +7,11 @@ interface Message {
   readonly bytes: Buffer;
 }
 
-/** The most milliseconds by which the repetition of a message is late. */
+/** The maximum delay of a duplicate, in milliseconds. */
 const AGAIN_MS = 100;
 
 /**
- * The messages between brokers. A test can delay, lose, repeat or block them; except for repetitions they stay in
+ * The network between brokers. A test can delay, drop, duplicate or block messages. Except for duplicates, they stay in
  * order.
  */
 export class SimBus {
@@ -19,7 +19,7 @@ export class SimBus {
   delayMs: () => number;
   /** The probability that a message is lost. */
   loss = 0;
-  /** The probability that a message is repeated later, possibly after newer ones. */
+  /** The probability that a message is duplicated later, possibly after newer ones. */
   repeats = 0;
   /** Called for every message that is sent. */
   sent: (from: string, subject: string, bytes: Buffer) => void = () => {};
@@ -33,7 +33,7 @@ export class SimBus {
     this.delayMs = delayMs;
   }
 
-  /** A new process's end of the bus, which ends with its clock. It replaces the former one of the same name. */
+  /** Connects a new process, which lives as long as its clock. It replaces the former one of the same name. */
   end(broker: string, clock: Clock): SimBusEnd {
     const end = new SimBusEnd(this, broker, clock);
     this.#ends.set(broker, end);
@@ -52,7 +52,7 @@ export class SimBus {
     if (back) this.#cuts.add(`${to}>${from}`);
   }
 
-  /** Cuts a broker off from all others. It still hears itself. */
+  /** Partitions a broker from all others. It still receives its own messages. */
   isolate(broker: string): void {
     for (const other of this.#ends.keys()) if (other !== broker) this.cut(broker, other);
   }
@@ -87,7 +87,7 @@ export class SimBusEnd implements Bus {
   readonly #clock: Clock;
   readonly #subscriptions = new Set<{ subject: string; heard: (bytes: Buffer) => void }>();
   readonly #watchers: ((connected: boolean) => void)[] = [];
-  /** Messages on their way to this end, by sender. */
+  /** Messages in flight to this end, by sender. */
   readonly #coming = new Map<string, Message[]>();
   readonly #last = new Map<string, number>();
 
@@ -111,7 +111,7 @@ export class SimBusEnd implements Bus {
     this.#watchers.push(watcher);
   }
 
-  /** Breaks or restores its connection. Messages on their way to it are lost. */
+  /** Breaks or restores its connection. Messages in flight to it are lost. */
   connect(connected: boolean): void {
     if (connected === this.connected) return;
     this.connected = connected;

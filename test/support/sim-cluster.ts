@@ -152,7 +152,7 @@ export class SimMember implements ClusterListener {
     this.react.outgrown?.(error);
   }
 
-  /** The ids of the brokers that it takes for alive. */
+  /** The ids of the brokers that it considers live. */
   get sees(): string[] {
     return this.cluster.members().map(({ id }) => id);
   }
@@ -164,7 +164,7 @@ export class SimMember implements ClusterListener {
     this.store.connect(false);
   }
 
-  /** Cuts its connection to everybody, or restores it. */
+  /** Cuts or restores its connections to the bus and the store. */
   connect(connected: boolean): void {
     this.bus.connect(connected);
     this.store.connect(connected);

@@ -48,7 +48,7 @@ export class SimLogs {
     return this.open(options);
   }
 
-  /** Appends all of these at once, and lets time pass until all are answered. */
+  /** Appends all of these at once, and advances time until all have completed. */
   append(log: Log, shard: number, ...appends: Append[]): Outcome[] {
     const outcomes: Outcome[] = [];
     appends.forEach((append, index) => {

@@ -11,9 +11,9 @@ type Change = { readonly position: number; readonly bytes: Uint8Array } | { read
 /** The operations that can be made to fail. */
 export type Operation = 'list' | 'read' | 'create' | 'open' | 'write' | 'sync' | 'resize' | 'remove';
 
-/** How a {@link SimStorage} behaves. */
+/** Options of a {@link SimStorage}. */
 export interface SimStorageOptions {
-  /** How long the next operation takes, in milliseconds; 0: until the next turn of the clock. Default: 0. */
+  /** The latency of the next operation, in milliseconds; 0: until the next event-loop iteration. Default: 0. */
   readonly delayMs?: (operation: Operation) => number;
   /** The number of bytes that fit on the disk. Default: no limit. */
   readonly capacity?: number;
@@ -22,7 +22,7 @@ export interface SimStorageOptions {
 class SimFile {
   /** What a read returns. */
   content: Buffer = Buffer.alloc(0);
-  /** What is on the device for certain. */
+  /** The durable content. */
   synced: Buffer = Buffer.alloc(0);
   /** Completed changes that may or may not be on the device. */
   unsynced: Change[] = [];
@@ -30,15 +30,15 @@ class SimFile {
   readonly running = new Set<Change>();
   /** End of the bytes that were ever written. Only zeros follow. */
   written = 0;
-  /** The same for the bytes that are on the device for certain. */
+  /** The same for the durable content. */
   durable = 0;
 }
 
 /**
- * A disk in memory that knows what a power failure would leave of it.
+ * An in-memory disk that simulates crashes and power failures.
  *
- * It outlives the logs on it: after {@link kill} or {@link crash}, no operation that the dead process has begun is
- * answered, and another log can be opened on the same disk.
+ * It outlives the logs on it: after {@link kill} or {@link crash}, no operation of the dead process completes, and
+ * another log can be opened on the same disk.
  */
 export class SimStorage implements Storage {
   readonly folder = 'sim';
@@ -70,7 +70,7 @@ export class SimStorage implements Storage {
     this.#failures.push({ operation, code });
   }
 
-  /** The process dies. What it had written is kept; of what it was writing, a part. */
+  /** Simulates a crash of the process. Completed writes are kept, and writes in progress are torn. */
   kill(): void {
     this.#life++;
     this.#failures.length = 0;
@@ -86,7 +86,7 @@ export class SimStorage implements Storage {
     this.#making.clear();
   }
 
-  /** The power fails. Any part of what was not durable may be left. */
+  /** Simulates a power failure. Any part of what was not durable may survive. */
   crash(): void {
     for (const [name, file] of this.#removing) if (this.#random.chance(0.5)) this.#files.set(name, file);
     this.kill();
@@ -244,7 +244,7 @@ export class SimStorage implements Storage {
       sync: (done) => {
         const changes = [...file.unsynced];
         this.#run('sync', (error) => {
-          // A failed flush forgets what it could not write, and the next one succeeds.
+          // A failed flush drops the dirty pages, and the next one succeeds.
           if (error === undefined) this.#settle(file, changes);
           else file.unsynced = file.unsynced.filter((change) => !changes.includes(change));
           done(error);
@@ -266,7 +266,7 @@ export class SimStorage implements Storage {
     };
   }
 
-  /** Answers an operation when its time has passed, unless the process has died by then. */
+  /** Completes an operation after its latency, unless the process has died by then. */
   #run(operation: Operation | undefined, done: Done): void {
     const life = this.#life;
     const answer = (error: StorageError | undefined): void => {
@@ -300,8 +300,8 @@ export class SimStorage implements Storage {
   }
 
   /**
-   * A random beginning of a change, perhaps followed by garbage. Where it overwrites bytes, below `solid`, there is no
-   * garbage: each byte is the old or the new one. Disks promise that much of a sector.
+   * A random prefix of a change, perhaps followed by garbage. Where it overwrites bytes, below `solid`, there is no
+   * garbage: each byte is the old or the new one, as disks guarantee within a sector.
    */
   #part(change: Change, solid: number): Change | undefined {
     if ('size' in change) return this.#random.chance(0.5) ? change : undefined;

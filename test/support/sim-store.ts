@@ -4,12 +4,12 @@ import type { Clock } from '../../src/std/clock.ts';
 import { HubError } from '../../src/std/errors.ts';
 import type { SeededRandom } from './random.ts';
 
-/** How long a caller waits for an answer, in milliseconds. */
+/** The timeout of a call, in milliseconds. */
 const PATIENCE_MS = 2000;
 
 type Changed = (key: string, stored: Stored | undefined) => void;
 
-/** The documents that all brokers share, behind a network that is late or fails when a test wants it to. */
+/** The cluster's store, behind a network that a test can delay or break. */
 export class SimStore {
   /** How long each direction of the next call takes, in milliseconds. */
   delayMs: () => number;
@@ -17,11 +17,11 @@ export class SimStore {
   watchDelayMs: () => number;
   /** The probability that a call gets lost. */
   lostCalls = 0;
-  /** The probability that a call is carried out, but its answer gets lost. */
+  /** The probability that a call is executed, but its response is lost. */
   lostAnswers = 0;
-  /** The probability that a former leader answers a read, with the previous value of the key. */
+  /** The probability of a stale read from a former leader, with the previous value of the key. */
   staleReads = 0;
-  /** The probability that somebody rewrites a document just before it is changed. */
+  /** The probability of a concurrent write just before a change. */
   rivals = 0;
   readonly entries = new Map<string, Stored>();
   /** Number of writes and removals. */
@@ -63,7 +63,9 @@ export class SimStore {
     return { entries: new Map(this.entries), revision: this.#revision };
   }
 
-  /** Loses everything written since `keep`, like a server whose power fails before a flush. Nobody may be connected. */
+  /**
+   * Loses everything written since `keep`, like a server whose power fails before a flush. No client may be connected.
+   */
   restore({ entries, revision }: ReturnType<SimStore['keep']>): void {
     this.entries.clear();
     for (const [key, stored] of entries) this.entries.set(key, stored);

@@ -3,7 +3,7 @@ import type { MemoryLog } from '../../src/log/memory.ts';
 import type { Clock } from '../../src/std/clock.ts';
 import type { HubError } from '../../src/std/errors.ts';
 
-/** The log as seen by a broker that sleeps: it reads later what comes meanwhile. */
+/** The log as a suspended broker sees it: new records are delivered when it resumes. */
 export class SleepyLog implements Log {
   readonly durability = 'memory';
   readonly generation: string;

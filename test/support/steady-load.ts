@@ -12,7 +12,7 @@ export interface SteadyLoad {
   stop(): Promise<number>;
 }
 
-/** Lets `asker` publish tasks, and `worker` answer them, until it is stopped. */
+/** Has `requester` publish tasks, and `worker` complete them, until the load is stopped. */
 export async function steadyLoad(asker: Hub, worker: Hub): Promise<SteadyLoad> {
   for (let index = 0; index < MAILBOXES; index++) {
     await worker.work(`w${index}`, (task) => task.text(), { concurrency: MAILBOXES });

@@ -14,8 +14,8 @@ export interface BucketPlan {
 }
 
 /**
- * The maximum size of the bucket, far more than its documents need. Some accounts require one of every stream; without
- * one for the shards there is none.
+ * The maximum size of the bucket, far more than its documents need. Some accounts require a limit on every stream. The
+ * bucket has one only if the shards do.
  */
 const MAX_BYTES = 16 * 2 ** 20;
 
@@ -33,12 +33,12 @@ export function bucketSubjects(prefix: string): string {
 
 /**
  * Opens or creates the bucket, which `nats kv` can read, and adds replicas if it has fewer than planned. Reads are
- * answered by its leader.
+ * served by its leader.
  *
- * @param now Unix milliseconds. Revisions of a new bucket begin at the current time in seconds, and so above those of
- *   a deleted one: epochs are made of revisions, and must never decrease.
- * @param checkReplication is asked before the bucket is created or gets more replicas
- * @throws HubError `precondition` if the bucket belongs to something else, and the errors of {@link fromNatsError}.
+ * @param now Unix milliseconds. Revisions of a new bucket begin at the current time in seconds, and so above those of a
+ * deleted one: epochs are made of revisions, and must never decrease.
+ * @param checkReplication is called before the bucket is created or gets more replicas
+ * @throws HubError `precondition` if the bucket has an unknown format, and the errors of {@link fromNatsError}.
  */
 export async function openBucket(
   jsm: JetStreamManager,
@@ -53,7 +53,7 @@ export async function openBucket(
   if (config.metadata?.[FORMAT] !== '1') {
     throw new HubError(
       'precondition',
-      `the bucket ${plan.prefix}-cluster on NATS was not made by this version of AgentHub; choose another ` +
+      `the bucket ${plan.prefix}-cluster on NATS was not created by this version of AgentHub; choose another ` +
         'nats.streamPrefix',
       { field: 'nats.streamPrefix' },
     );
@@ -72,7 +72,7 @@ async function find(jsm: JetStreamManager, name: string): Promise<StreamInfo | u
     return await jsm.streams.info(name);
   } catch (error) {
     if (apiCode(error) === API.noStream) return undefined;
-    throw fromNatsError(error, `looking for the stream ${name}`);
+    throw fromNatsError(error, `looking up the stream ${name}`);
   }
 }
 
@@ -102,10 +102,10 @@ async function make(jsm: JetStreamManager, plan: BucketPlan, now: number): Promi
       const made = await find(jsm, name);
       if (made) return made;
       // Until the servers have agreed on a new stream, its name is taken, but the stream can't be found.
-      throw new HubError('unavailable', `another broker is making the stream ${name}; try again`, {
+      throw new HubError('unavailable', `another broker is creating the stream ${name}; try again`, {
         retryAfterMs: 1000,
       });
     }
-    throw fromNatsError(error, `making the stream ${name}`);
+    throw fromNatsError(error, `creating the stream ${name}`);
   }
 }

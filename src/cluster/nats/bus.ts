@@ -7,7 +7,7 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { Bus, Heard } from '../bus.ts';
 
-/** How a {@link NatsBus} is opened. */
+/** Options of {@link NatsBus.open}. */
 export interface NatsBusOptions extends NatsAccess {
   /** Prefix of its subjects, so that several clusters can share one NATS. */
   readonly prefix: string;
@@ -17,7 +17,7 @@ export interface NatsBusOptions extends NatsAccess {
   readonly logger: Logger;
 }
 
-/** Timeout of the first message, in milliseconds. */
+/** The timeout of the probe message, in milliseconds. */
 const HEARD_MS = 5000;
 /** Pause before subscribing again after NATS has refused it, in milliseconds. */
 const FORBIDDEN_MS = 1000;
@@ -41,11 +41,11 @@ export class NatsBus implements Bus {
     const nats = await connectNats(options, `${options.name} (bus)`, 'bus');
     const subject = createInbox(`${options.prefix}.b.probe`);
     try {
-      // The request goes to its own reply subject, so it is its own answer.
+      // The request is sent to its own reply subject, so it is its own response.
       await nats.request(subject, undefined, { noMux: true, reply: subject, timeout: HEARD_MS });
     } catch (error) {
       await nats.close();
-      throw fromNatsError(error, `speaking to other brokers on ${options.prefix}.b.>`);
+      throw fromNatsError(error, `publishing to other brokers on ${options.prefix}.b.>`);
     }
     return new NatsBus(nats, options);
   }
@@ -77,9 +77,9 @@ export class NatsBus implements Bus {
     const listen = (): void => {
       subscription = this.nats.subscribe(this.prefix + subject, {
         callback: (error, message) => {
-          // Copied, because the data is a slice of a socket buffer, which it would keep in memory.
+          // Copy, because the data is a slice of a socket buffer, and would keep all of it in memory.
           if (error === null) return heard(Buffer.from(message.data));
-          this.complain(subject, fromNatsError(error, `listening to ${this.prefix}${subject}`).message);
+          this.complain(subject, fromNatsError(error, `subscribing to ${this.prefix}${subject}`).message);
           // The NATS client drops a refused subscription, but it may be allowed soon.
           retry = this.clock.after(FORBIDDEN_MS, () => {
             if (!this.nats.isClosed()) listen();
@@ -117,6 +117,6 @@ export class NatsBus implements Bus {
   private complain(subject: string, message: string): void {
     if (this.denied.has(subject)) return;
     this.denied.add(subject);
-    this.logger.error({ subject }, `${message}; brokers can't hear each other`);
+    this.logger.error({ subject }, `${message}; brokers can't reach each other`);
   }
 }

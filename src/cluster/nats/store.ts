@@ -19,7 +19,7 @@ import { bucketStream, bucketSubjects, openBucket } from './bucket.ts';
 import { NatsWatch } from './watch.ts';
 import type { Store, Stored } from '../store.ts';
 
-/** How a {@link NatsStore} is opened. */
+/** Options of {@link NatsStore.open}. */
 export interface NatsStoreOptions extends BucketPlan, NatsAccess {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -57,7 +57,7 @@ export class NatsStore implements Store {
    * Connects, and opens or creates the bucket.
    *
    * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few or too old
-   *   servers, or a bucket of something else), `exhausted`; each says what to do.
+   * servers, or a bucket with an unknown format), `exhausted`.
    */
   static async open(options: NatsStoreOptions): Promise<NatsStore> {
     const nats = await connectNats(options, `${options.name} (cluster)`, 'documents');
@@ -93,7 +93,7 @@ export class NatsStore implements Store {
       denied: (subject) => {
         options.logger.error(
           { subject },
-          `NATS forbids publishing to ${subject}; give the broker's user that`,
+          `NATS forbids publishing to ${subject}; grant that permission to the broker's user`,
         );
       },
     });
@@ -136,7 +136,7 @@ export class NatsStore implements Store {
       inboxes: inboxOf(this.options.prefix),
       changed,
       ready,
-      // No check of versions: a running cluster must get its deleted bucket back.
+      // No version check: a running cluster must get its deleted bucket back.
       remake: () => openBucket(jsm, this.options, clock.now()),
       stopped: () => this.watches.delete(watch),
     });
@@ -153,7 +153,7 @@ export class NatsStore implements Store {
 
   private async write(key: string, value: string, revision: number): Promise<number> {
     if (revision > 0) return this.publish(key, value, revision);
-    // A removed key still has a last message, the one that removed it.
+    // A removed key still has a last message: its tombstone.
     const last = await lastMessage(this.jsm, this.options.prefix, key);
     if (last && !last.removed)
       throw new HubError('conflict', `${key} exists, with revision ${last.revision}`);
@@ -192,7 +192,9 @@ export class NatsStore implements Store {
   }
 }
 
-/** The first broker of a pool registers it for good, and then all brokers create its streams. So check before that. */
+/**
+ * Checks replication before a new pool is registered. Registration is permanent, and makes all brokers create streams.
+ */
 async function checkNewPool(
   jsm: JetStreamManager,
   { prefix, replicas, pool = DEFAULT_POOL }: NatsStoreOptions,
@@ -208,7 +210,7 @@ function listsPool(document: string, pool: string): boolean {
   try {
     return readPools(document).some(({ name }) => name === pool);
   } catch {
-    // A removed or unreadable list must not stop the broker here: `Documents` deals with it.
+    // A removed or unreadable list must not stop the broker here: `MetadataCache` handles it.
     return false;
   }
 }
@@ -246,12 +248,12 @@ async function probeWatch(jsm: JetStreamManager, prefix: string): Promise<void> 
 function fault(error: unknown, doing: string): HubError {
   const number = apiCode(error);
   if (number === API.wrongLastSequence) {
-    return new HubError('conflict', `${doing}: somebody else has changed it meanwhile; read it again`, {
+    return new HubError('conflict', `${doing}: it was changed concurrently; read it again`, {
       cause: error,
     });
   }
   if ((error as { code?: unknown }).code === '503' || number === API.conditionalInFlight) {
-    return new HubError('unavailable', `${doing}: the bucket has no leader just now; try again`, {
+    return new HubError('unavailable', `${doing}: the bucket has no leader at present; try again`, {
       retryAfterMs: 500,
       cause: error,
     });

@@ -9,7 +9,7 @@ import type { Stored } from '../store.ts';
 
 /** Pause between attempts to create a consumer, in milliseconds. */
 const RETRY_MS = 200;
-/** Age at which the marker of a removed key is purged, in milliseconds. */
+/** The age at which the tombstone of a removed key is purged, in milliseconds. */
 const TOMB_MS = 3_600_000;
 
 /** Options of a {@link NatsWatch}. */
@@ -25,15 +25,15 @@ export interface NatsWatchOptions {
   readonly inboxes: string;
   readonly changed: (key: string, stored: Stored | undefined) => void;
   readonly ready: () => void;
-  /** Creates the bucket again, after somebody has deleted it. */
+  /** Recreates the bucket after it was deleted. */
   readonly remake: () => Promise<void>;
   readonly stopped: () => void;
 }
 
 /**
- * Reports the contents of a bucket and then its changes, through a push consumer that is replaced whenever it may
- * have missed something. Each consumer starts with all contents, which are small. So changes in between are reported,
- * and removed keys are noticed because they are missing.
+ * Reports the contents of a bucket and then its changes, through a push consumer that is replaced whenever it may have
+ * missed a message. Each consumer starts with the whole bucket, which is small. So missed changes are reported, and
+ * removed keys are detected by their absence.
  */
 export class NatsWatch implements Heard {
   private readonly options: NatsWatchOptions;
@@ -116,11 +116,14 @@ export class NatsWatch implements Heard {
 
   private async remake(): Promise<void> {
     const { logger, stream, remake } = this.options;
-    logger.error({ stream }, 'somebody has deleted the documents of the cluster; they are made anew');
+    logger.error({ stream }, 'the bucket of the cluster was deleted; recreating it');
     try {
       await remake();
     } catch (error) {
-      logger.warn({ error: fromNatsError(error, 'making the bucket').message }, 'they could not be made');
+      logger.warn(
+        { error: fromNatsError(error, 'creating the bucket').message },
+        'the bucket could not be recreated',
+      );
     }
   }
 
@@ -128,7 +131,7 @@ export class NatsWatch implements Heard {
     const { clock, logger, stream } = this.options;
     logger.debug(
       { error: fromNatsError(cause, `reading the stream ${stream}`).message },
-      'it is watched anew soon',
+      'watching the bucket failed; retrying',
     );
     this.leave();
     this.retry?.cancel();
@@ -143,7 +146,7 @@ export class NatsWatch implements Heard {
       const delivered = answerControl(nats, message);
       if (delivered === undefined) return;
       if (delivered !== this.delivered) this.renew();
-      // The consumer is idle. Messages that existed at the start and did not come were replaced by newer ones.
+      // The consumer is idle, so any initial messages that did not arrive were replaced by newer ones.
       else this.passed();
       return;
     }
@@ -190,7 +193,7 @@ export class NatsWatch implements Heard {
         await jsm.streams.purge(stream, { filter: subject, seq: sequence + 1 });
       }
     } catch {
-      // The next watch will do it.
+      // The next watch purges them.
     }
   }
 }

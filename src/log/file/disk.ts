@@ -22,7 +22,7 @@ import { decodeHeader, HEADER_BYTES, segmentNumber } from './segment.ts';
 import type { Done, Storage, StorageError, StoredFile, WritableFile } from './storage.ts';
 
 const NOTHING = new Uint8Array(0);
-/** On other platforms, the flag is missing, or does not reach the device like fdatasync does. */
+/** On other platforms, O_DSYNC is missing, or weaker than fdatasync. */
 const WRITE_THROUGH = process.platform === 'linux' ? constants.O_DSYNC : 0;
 
 /**
@@ -44,9 +44,9 @@ export function hasLog(folder: string): boolean {
 }
 
 /**
- * With how many shards the log in that folder was made, or undefined if it is damaged.
+ * The number of shards of the log in that folder, or undefined if its first header is damaged.
  *
- * @throws HubError `invalid` if it can't be read.
+ * @throws HubError `invalid` if the folder can't be read.
  */
 export async function shardsOf(folder: string): Promise<number | undefined> {
   const [name = ''] = segmentsIn(folder);
@@ -76,7 +76,7 @@ export function segmentsIn(folder: string): string[] {
 /** The error for a folder that this user can't use. */
 export function unusable(folder: string, cause: unknown): HubError {
   const problem = Error.isError(cause) ? cause.message : String(cause);
-  const message = `${folder} can't hold the log: ${problem}; let this user write there, or choose another folder`;
+  const message = `${folder} can't hold the log: ${problem}; grant this user write access, or choose another folder`;
   return new HubError('invalid', message, { field: 'data.dir', cause });
 }
 
@@ -302,7 +302,7 @@ class DiskFile implements WritableFile {
 }
 
 /**
- * Creates a folder and its parents. With `recursive`, Node.js would loop for ever where no folder can be created, as in
+ * Creates a folder and its parents. With `recursive`, Node.js would loop forever where no folder can be created, as in
  * /proc.
  */
 async function makeFolder(path: string): Promise<void> {
@@ -317,7 +317,7 @@ async function makeFolder(path: string): Promise<void> {
 /** Creates a folder unless it exists. Returns the error if its parent is missing. */
 async function makeOne(path: string): Promise<Error | undefined> {
   try {
-    // Payloads are in it.
+    // Owner-only, because the log contains payloads.
     await mkdir(path, 0o700);
     return undefined;
   } catch (error) {

@@ -13,7 +13,7 @@ import { badGeneration, encodeMark, type Entry, KIND, OVERHEAD } from './segment
 import type { SegmentUsage } from './segment-usage.ts';
 import type { Storage } from './storage.ts';
 
-/** How to open a {@link FileLog}. */
+/** Options of {@link FileLog.open}. */
 export interface FileLogOptions {
   /** Where the log is stored. The log takes ownership of it, and closes it. */
   readonly storage: Storage;
@@ -21,14 +21,14 @@ export interface FileLogOptions {
   readonly logger: Logger;
   /** The number of shards. It is fixed when the store is created; any other number is refused later. */
   readonly shards: number;
-  /** The name for a new store, such as a UUID. An existing store keeps its own. */
+  /** The id for a new store, such as a UUID. An existing store keeps its own. */
   readonly generation: string;
   readonly sync: Sync;
   /** With `sync: interval`, the milliseconds between a write and its flush. Default: 1000. */
   readonly syncIntervalMs?: number;
   /**
    * The size of a segment in bytes, at most 1 GiB. Space is reclaimed a segment at a time. Default: 64 MiB, or less if
-   * the log has little room.
+   * the size limit is small.
    */
   readonly segmentBytes?: number;
   /** The maximum size of the log on disk, in bytes. Default: limited only by the disk. */
@@ -41,14 +41,14 @@ type AppendDone = Parameters<Log['append']>[2];
 
 interface Waiting extends Entry {
   readonly settle: Settle;
-  /** Gives the record to the readers of its shard. */
+  /** Delivers the record to the readers of its shard. */
   readonly tell?: () => void;
 }
 
 interface Shard {
   readonly catalog: RecordIndex;
   readonly followers: Set<Follower>;
-  /** The last sequence number given to any append, and to an owner record. */
+  /** The last sequence number assigned to any record, and to an owner record. */
   accepted: number;
   acceptedOwner: number;
 }
@@ -62,8 +62,8 @@ const GROUP_RECORDS = 500;
 /** Offsets are 32-bit numbers. */
 const MAX_SEGMENT_BYTES = 1024 * 1024 * 1024;
 /**
- * The share of the disk that a log may fill if no smaller limit is set. When the log is full, the records that settle
- * tasks take up to a quarter more before it shrinks again, and that space must exist.
+ * The fraction of the disk that a log may fill if no smaller limit is set. A full log needs up to a quarter more for
+ * the records that settle tasks before it shrinks.
  */
 const DISK_SHARE = 2 / 3;
 /** Milliseconds between checks of the free disk space. */
@@ -72,16 +72,14 @@ const FREE_MS = 1000;
 /**
  * A durable log in one folder: a single write-ahead log for all shards, with group commit.
  *
- * What is appended while one group is being written goes into the next. If a write fails, nothing of its group is
- * stored, and neither is anything appended after it, since that may depend on it. So the fate of an append is unknown
- * only if the log has failed for good. As no retry can reach the same log then, `Append.id` need not be remembered
- * here.
+ * Records that are appended while a group is being written join the next group. If a write fails, its group is not
+ * stored, and neither are later appends, which may depend on it. So the outcome of an append is unknown only if the log
+ * has failed permanently. No retry can reach the same log then, so `Append.id` is ignored.
  */
 export class FileLog implements Log {
   readonly shared = true;
   readonly durability: Durability;
   readonly shards: number;
-  /** The name of this store, which never changes. */
   readonly generation: string;
   readonly #storage: Storage;
   readonly #clock: Clock;
@@ -98,7 +96,7 @@ export class FileLog implements Log {
   #waitingBytes = 0;
   #lastGroupBytes = 0;
   #state: 'idle' | 'woken' | 'committing' = 'idle';
-  /** Whether records have been forgotten since the last mark was written. */
+  /** Whether the log has been truncated since the last mark was written. */
   #unmarked = false;
   #marks: ((failure: HubError | undefined) => void)[] = [];
   #free = Infinity;
@@ -117,11 +115,11 @@ export class FileLog implements Log {
   }
 
   /**
-   * Like {@link open}, but without a promise, and the storage stays open after an error.
+   * Like {@link open}, but with a callback, and the storage stays open after an error.
    *
    * Errors: `corrupt` (the store is damaged), `precondition` (it was created with another number of shards, or by
-   * another version), `invalid` (bad name for a store), `exhausted` (no room for the first segment), `unavailable` (the
-   * disk does not work).
+   * another version), `invalid` (bad generation), `exhausted` (no space for the first segment), `unavailable` (I/O
+   * error).
    */
   static recover(
     options: FileLogOptions,
@@ -265,7 +263,8 @@ export class FileLog implements Log {
     this.#closed ??= new Promise<void>((resolve) => {
       this.#reclaimer.stop(() => {
         this.#whenIdle = resolve;
-        // It proves that what is before it was durable, so damage there is not taken for a torn write.
+        // A final mark proves that all earlier records were durable, so damage to them is not mistaken for a torn
+        // write.
         this.#marks.push(() => {});
         this.#wake();
       });
@@ -289,7 +288,7 @@ export class FileLog implements Log {
     return Math.min(this.#maxBytes, (this.#space.used + this.#free) * DISK_SHARE);
   }
 
-  /** With only a few segments, each would always hold something that is still needed, and none could be reclaimed. */
+  /** Aims at 16 segments or more. With only a few, each would hold a retained record, and none could be reclaimed. */
   #nextSegmentBytes(): number {
     return Math.min(this.#segmentBytes, Math.ceil(this.#limit() / 16));
   }
@@ -385,7 +384,7 @@ export class FileLog implements Log {
     for (const done of marks) done(failure);
   }
 
-  /** Tells all readers that the log has failed. */
+  /** Reports the failure to all readers. */
   #fail(failure: HubError): void {
     for (const { followers } of this.#shards) {
       for (const follower of followers) follower.fail(failure);
@@ -400,7 +399,7 @@ export class FileLog implements Log {
     this.#whenIdle = undefined;
   }
 
-  /** Notes where the log ends, and reclaims what the last process left behind. */
+  /** Records where the log ends, and reclaims the segments that the previous process left behind. */
   #grown(): void {
     const { segment, offset } = this.#writer.end;
     this.#space.extend(segment, offset);

@@ -8,7 +8,7 @@ import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { systemClock } from '../../std/system.ts';
 
-/** A folder that only this process may use. */
+/** An exclusive lock on a folder. */
 export interface FolderLock {
   release(): Promise<void>;
 }
@@ -17,9 +17,9 @@ const SOCKET_PREFIX = 'lock-';
 const LOCK_FILE = 'lock.json';
 /** The longest path of a socket that all systems accept. */
 const MAX_SOCKET_PATH = 100;
-/** Milliseconds to wait for the holder's name. A holder that does not answer still counts. */
+/** How long to wait for the holder's name, in milliseconds. A holder that does not respond still holds the lock. */
 const ANSWER_MS = 250;
-/** Milliseconds after which a lock file that is still there is kept. */
+/** How long a new lock file must survive before the lock counts as acquired, in milliseconds. */
 const SETTLE_MS = 100;
 /**
  * Distinguishes this process from an earlier one with the same process id, which is common when a container is
@@ -30,8 +30,8 @@ const SELF = randomBytes(8).toString('hex');
 const NO_SOCKETS = new Set(['EPERM', 'EACCES', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP']);
 
 /**
- * Locks `folder` for as long as this process lives. The lock ends with the process, however it dies. It works between
- * all processes on a machine, in any container, but not between machines that mount the same network volume.
+ * Locks `folder` until this process exits or crashes. The lock works between all processes on a machine, in any
+ * container, but not between machines that mount the same network volume.
  *
  * If the folder can't hold sockets, or `options.sockets` is false, a lock file is used instead.
  *
@@ -43,11 +43,11 @@ export async function lockFolder(folder: string, options = { sockets: true }): P
 }
 
 /**
- * The lock is a socket in the folder that accepts connections. This works between containers that share a volume, even
- * though they can't see each other's processes and networks.
+ * Locks with a listening Unix socket in the folder. This works between containers that share a volume, even though they
+ * can't see each other's processes and networks.
  *
  * Each process first listens on a socket with a unique name, then looks for other sockets that accept connections. So
- * of two processes, at least one sees the other, and whoever sees another one gives up. A socket that refuses
+ * of two processes, at least one sees the other, and a process that sees another gives up. A socket that refuses
  * connections belongs to a dead process and is removed. Names are never reused.
  */
 async function lockBySocket(folder: string): Promise<FolderLock | undefined> {
@@ -56,7 +56,7 @@ async function lockBySocket(folder: string): Promise<FolderLock | undefined> {
   const base = directory === undefined ? folder : `/proc/self/fd/${directory.fd}`;
   const server = createServer((socket) => {
     socket.on('error', () => {});
-    // Whoever asks may not hang up, and would keep the server from closing.
+    // A client that never disconnects would keep the server from closing.
     socket.end(`process ${process.pid} on ${hostname()}`, () => socket.destroy());
   });
   const release = async (): Promise<void> => {
@@ -89,7 +89,7 @@ async function openDirectory(folder: string): Promise<FileHandle | undefined> {
   return existsSync('/proc/self/fd') ? open(folder, 'r') : undefined;
 }
 
-/** Makes `server` listen at `path`. Returns false if there can't be a socket. */
+/** Makes `server` listen at `path`. Returns false if Unix sockets are not supported there. */
 function listen(server: Server, path: string): Promise<boolean> {
   if (process.platform === 'win32' || Buffer.byteLength(path) > MAX_SOCKET_PATH)
     return Promise.resolve(false);
@@ -122,14 +122,14 @@ function ask(path: string): Promise<string | undefined> {
     socket.on('error', ({ code = '' }: NodeJS.ErrnoException) => {
       if (code === 'ECONNREFUSED' || code === 'ENOENT') return resolve(undefined);
       if (code === 'EACCES')
-        holder = 'a process of another user (if none runs, give its files to this user: chown -R)';
+        holder = 'a process of another user (if none runs, change the owner of its files: chown -R)';
       answer();
     });
   });
 }
 
 /**
- * For folders that can't hold sockets: a file with the process id of the holder. If that process is dead, it is
+ * The fallback for folders that can't hold sockets: a file with the holder's process id. The file of a dead process is
  * replaced.
  */
 async function lockByFile(folder: string): Promise<FolderLock> {
@@ -138,7 +138,7 @@ async function lockByFile(folder: string): Promise<FolderLock> {
   for (let attempt = 0; ; attempt++) {
     try {
       await writeFile(file, own, { flag: 'wx' });
-      // Another process may have seen the same dead holder, and remove this file instead of that one's.
+      // Another process may have seen the same dead holder, and remove this file in place of the stale one.
       await sleep(systemClock, SETTLE_MS);
       if ((await readFile(file, 'utf8').catch(() => '')) === own)
         return { release: () => unlink(file).catch(() => {}) };

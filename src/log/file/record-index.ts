@@ -4,10 +4,9 @@ const PAGE = 1024;
 const FIELDS = 3;
 
 /**
- * Knows where the retained records of a shard are. It takes 12 bytes per record, whatever its size.
+ * Maps the sequence numbers of a shard's retained records to their positions, with 12 bytes per record.
  *
- * Sequence numbers run from `first` to before `next` without gaps, but some records may be absent while a store is
- * being opened.
+ * Sequence numbers cover `[first, next)` without gaps, except during recovery, when some records may be absent.
  */
 export class RecordIndex {
   first: number;
@@ -53,8 +52,8 @@ export class RecordIndex {
   }
 
   /**
-   * Goes through the records from `from` to before `to`, and calls `visit` for each run of records in the same segment,
-   * with the first sequence number, the number of records, and their total length.
+   * Calls `visit` for each run of consecutive records in `[from, to)` that are in the same segment, with the run's
+   * first sequence number, its number of records, and their total length.
    */
   stretches(
     from: number,
@@ -71,7 +70,7 @@ export class RecordIndex {
     }
   }
 
-  /** Forgets all records below `before`. */
+  /** Removes all records below `before`. */
   drop(before: number): void {
     for (; this.first < before; this.first++) this.bytes -= this.length(this.first);
     if (this.first > this.next) this.next = this.first;

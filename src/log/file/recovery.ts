@@ -25,7 +25,7 @@ import type { Storage, StorageError, StoredFile } from './storage.ts';
 /** Bytes read at a time. */
 const WINDOW = 1024 * 1024;
 
-/** What a store contained when it was opened. */
+/** The contents of a store when it was opened. */
 export interface Recovered {
   readonly identity: Identity;
   /** The retained records of each shard. */
@@ -36,14 +36,14 @@ export interface Recovered {
 }
 
 /**
- * Reads a whole store once, and notes where the retained records are.
+ * Scans a whole store once, and indexes its retained records.
  *
- * Every segment begins with a mark that says what was retained at that time. The newest mark gives the lower bounds of
- * the catalogs, so that forgotten records in old segments take no memory. The records of a shard are in order, except
- * those that were copied from an old segment.
+ * Every segment begins with a mark that holds the retained range of each shard at that time. The newest mark gives the
+ * lower bounds of the indexes, so that truncated records in old segments take no memory. The records of a shard are in
+ * order, except those that were copied from an old segment.
  *
  * Unreadable bytes at the end of a segment that were never durable are a torn write, or left over from the previous use
- * of the file, and are ignored. Anything else that is unreadable or missing is damage. It is refused, because
+ * of the file, and are ignored. Anything else that is unreadable or missing is corruption. Recovery then fails, because
  * continuing would lose acknowledged records.
  */
 export function recover(
@@ -65,7 +65,7 @@ class Recovery {
   #segments: StoredFile[] = [];
   #catalogs: RecordIndex[] = [];
   #left: Left | undefined;
-  /** How far the log reached at least. */
+  /** A position that the log is known to have reached, from {@link END_FILE}. */
   #end: Place | undefined;
 
   constructor(
@@ -96,7 +96,7 @@ class Recovery {
     });
   }
 
-  /** Learns from the last segment which store this is, and what it retained. */
+  /** Reads the identity of the store and the retained ranges from the last segment. */
   #begin(): void {
     const last = this.#segments.at(-1);
     if (last === undefined) return this.#scan(0);
@@ -109,7 +109,7 @@ class Recovery {
         return this.#fail(
           new HubError(
             'precondition',
-            `${this.#storage.folder} was made with ${identity.shards} shards, not ${shards}: set shards to ${identity.shards}, or use another folder and \`agenthub import\` this one`,
+            `${this.#storage.folder} was created with ${identity.shards} shards, not ${shards}: set shards to ${identity.shards}, or use another folder and \`agenthub import\` this one`,
             { field: 'shards' },
           ),
         );
@@ -134,14 +134,14 @@ class Recovery {
       if (identity === undefined) return this.#damaged(segment, 0, 'its header is unreadable');
       const { generation, shards } = this.#identity;
       if (identity.generation !== generation || identity.shards !== shards) {
-        return this.#damaged(segment, 0, 'it belongs to another store than the last segment');
+        return this.#damaged(segment, 0, 'its store id differs from that of the last segment');
       }
       const cursor = new RecordCursor(segmentSalt(generation, numberOf(segment)));
       this.#records(index, segment, cursor, HEADER_BYTES, WINDOW);
     });
   }
 
-  /** Notes the records from `offset` on. */
+  /** Indexes the records from `offset` on. */
   #records(index: number, segment: StoredFile, cursor: RecordCursor, offset: number, window: number): void {
     const number = numberOf(segment);
     this.#read(segment, offset, window, (bytes) => {
@@ -199,7 +199,7 @@ class Recovery {
     if (segment < end.segment || (segment === end.segment && offset < end.offset)) {
       return this.#fail(
         this.#lost(
-          `${this.#storage.folder} is incomplete: its log once reached to offset ${end.offset} of ${segmentName(end.segment)}`,
+          `${this.#storage.folder} is incomplete: its log once extended to offset ${end.offset} of ${segmentName(end.segment)}`,
         ),
       );
     }
@@ -226,7 +226,7 @@ class Recovery {
     });
   }
 
-  /** Whether a record after `end`, where none could be read, proves that the unreadable part was once durable. */
+  /** Whether a record beyond `end`, the first unreadable offset, proves that the unreadable part was once durable. */
   #isDamaged(segment: StoredFile, end: number, cursor: RecordCursor, done: (damaged: boolean) => void): void {
     const look = (offset: number, window: number): void => {
       if (offset >= segment.size) return done(false);
@@ -269,7 +269,7 @@ class Recovery {
   #lost(problem: string): HubError {
     return new HubError(
       'corrupt',
-      `${problem}. Restore ${this.#storage.folder} from a backup, or have \`agenthub repair\` copy what is left of it`,
+      `${problem}. Restore ${this.#storage.folder} from a backup, or copy its readable records with \`agenthub repair\``,
     );
   }
 

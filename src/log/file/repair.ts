@@ -26,12 +26,12 @@ import {
 } from './segment.ts';
 import type { StorageError } from './storage.ts';
 
-/** What a device reads as a whole or not at all. */
+/** The unit in which a device fails to read. */
 const PAGE_BYTES = 4096;
 const SEGMENT_BYTES = 64 * 1024 * 1024;
 const NOTHING = new Uint8Array(0);
 
-/** The sequence numbers of a shard: what it retains, and what can be read. */
+/** The retained range of a shard, and the sequence numbers of its readable records. */
 class Shard {
   first = 1;
   next = 1;
@@ -44,30 +44,30 @@ class Shard {
 }
 
 /**
- * Copies whatever can be read of the damaged log in `folder` to a new log in the folder `to`. An empty record takes the
- * place of each that is missing. Returns how many records there are of either kind, and whether the end of the log is
- * missing as well, of which nobody knows how much it held.
+ * Copies the readable records of the damaged log in `folder` to a new log in the folder `to`. Each missing record is
+ * replaced by an empty one. Returns the numbers of kept and lost records, and whether the tail of the log is missing
+ * too, with an unknown number of records.
  *
- * @throws HubError `not_found` if there is no log, `conflict` if a folder is in use or `to` has a log already, `corrupt`
- * if no file says which log it belongs to, `exhausted` if the disk is full
+ * @throws HubError `not_found` if there is no log, `conflict` if a folder is in use or `to` has a log already,
+ * `corrupt` if no segment has a readable header, `exhausted` if the disk is full
  */
 export async function repair(
   folder: string,
   to: string,
 ): Promise<{ kept: number; lost: number; cutShort: boolean }> {
   const names = segmentsIn(folder);
-  if (names.length === 0) throw new HubError('not_found', `${folder} has no data of a broker`);
+  if (names.length === 0) throw new HubError('not_found', `${folder} has no broker data`);
   if (segmentsIn(to).length > 0)
-    throw new HubError('conflict', `${to} has data of a broker already; name a new folder`);
+    throw new HubError('conflict', `${to} already has broker data; specify a new folder`);
   await using open = new AsyncDisposableStack();
   const source = await DiskStorage.open(folder).catch((error: HubError) => {
-    // No broker can use it then: a disk that fails becomes read-only.
+    // A failing disk is remounted read-only. No broker can use it then, so the lock is not needed.
     if ((error.cause as StorageError | undefined)?.code !== 'EROFS') throw error;
   });
   open.defer(() => source?.close());
   const storage = await DiskStorage.open(to);
   open.defer(() => storage.close());
-  // A part of the copy could pass for the whole.
+  // Remove an incomplete copy, which could be mistaken for a complete one.
   const undo = open.use(new AsyncDisposableStack());
   undo.defer(() => segmentsIn(to).forEach((name) => unlinkSync(join(to, name))));
 
@@ -108,7 +108,7 @@ export async function repair(
   return { kept, lost, cutShort: isCutShort(folder, names.at(-1)!) };
 }
 
-/** Whether the log once reached further than to the end of the file `last`. */
+/** Whether the log once extended beyond the end of the file `last`. */
 function isCutShort(folder: string, last: string): boolean {
   const path = join(folder, END_FILE);
   const end = existsSync(path) ? decodeEnd(readable(path)) : undefined;
@@ -117,17 +117,17 @@ function isCutShort(folder: string, last: string): boolean {
   return last < name || (last === name && statSync(join(folder, last)).size < end.offset);
 }
 
-/** All segments say the same, so any readable header will do. */
+/** All segments have the same identity, so any readable header will do. */
 function identityOf(folder: string, names: readonly string[]): Identity {
   for (const name of names) {
     const identity = decodeHeader(readable(join(folder, name), HEADER_BYTES), segmentNumber(name)!, name);
     if (identity instanceof HubError) throw identity;
     if (identity !== undefined) return identity;
   }
-  throw new HubError('corrupt', `no file in ${folder} says which log it belongs to: restore a backup`);
+  throw new HubError('corrupt', `no file in ${folder} has a readable segment header: restore a backup`);
 }
 
-/** The content of a file. What the device can't read is zeros. */
+/** Reads a file. Unreadable pages are returned as zeros. */
 function readable(path: string, most = Infinity): Buffer {
   let fd: number;
   try {
@@ -141,7 +141,7 @@ function readable(path: string, most = Infinity): Buffer {
       try {
         readSync(fd, bytes, at, Math.min(PAGE_BYTES, bytes.length - at), at);
       } catch {
-        // The pages behind it may be readable.
+        // Later pages may be readable.
       }
     }
     return bytes;
@@ -150,7 +150,7 @@ function readable(path: string, most = Infinity): Buffer {
   }
 }
 
-/** Finds the whole records in a segment, and notes in `shards` what they tell. */
+/** Yields the intact records of a segment, and updates `shards` from them. */
 function* recordsIn(segment: Buffer, salt: number, shards: readonly Shard[]): Generator<Entry> {
   const cursor = new RecordCursor(salt);
   let at = nextCandidate(segment, HEADER_BYTES);

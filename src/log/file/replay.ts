@@ -6,7 +6,7 @@ import { KIND, OVERHEAD, RecordCursor, segmentName, segmentSalt } from './segmen
 import type { SegmentUsage } from './segment-usage.ts';
 import type { Storage } from './storage.ts';
 
-/** How many bytes of records are given before the event loop can do something else. */
+/** How many bytes of records are replayed per event-loop iteration. */
 const WINDOW = 256 * 1024;
 
 interface Pupil {
@@ -16,11 +16,11 @@ interface Pupil {
 }
 
 /**
- * Reads records from the disk for followers, until they have caught up.
+ * Reads records from disk for followers until they have caught up.
  *
- * All shards share one log, so whatever is read for one follower is given to all that need a part of it. The followers
- * take turns in choosing what to read next. So those that start together, as after a restart, read the store once
- * rather than once per shard, and a late one does not have to wait for the others.
+ * All shards share one log, so each chunk is delivered to every follower that needs a part of it. The followers choose
+ * the next chunk in round-robin order. So followers that start together, as after a restart, read the store once rather
+ * than once per shard, and a late follower does not wait for the others.
  */
 export class Replay {
   readonly #storage: Storage;
@@ -56,11 +56,11 @@ export class Replay {
     const { next } = follower;
     const segment = catalog.segment(next);
     const offset = catalog.offset(next);
-    // Never read beyond the end, where a record may just be being written.
+    // Never read beyond the end, where a write may be in progress.
     const there = this.#space.end(segment) - offset;
     const length = Math.min(there, Math.max(WINDOW, OVERHEAD + catalog.length(next)));
     this.#storage.read(segmentName(segment), offset, length, (error, bytes) => {
-      // If the segment is gone, it was emptied in the meantime: its records are elsewhere, or forgotten.
+      // A segment may have been reclaimed during the read. Its records were then moved or truncated.
       if (error !== undefined && catalog.segment(next) === segment) {
         follower.fail(unreadable(`${this.#storage.folder}/${segmentName(segment)}: ${error.message}`));
       } else if (error === undefined) {
@@ -70,7 +70,7 @@ export class Replay {
     });
   }
 
-  /** The follower that is furthest behind among those that need the same piece as `pupil`. */
+  /** The follower that is furthest behind among those that need the same chunk as `entry`. */
   #rearmostNear(pupil: Pupil): Pupil {
     const segment = pupil.catalog.segment(pupil.follower.next);
     const least = pupil.catalog.offset(pupil.follower.next) - WINDOW / 2;
@@ -86,7 +86,7 @@ export class Replay {
     return found;
   }
 
-  /** Whether there is something to read for the follower. If not, it becomes live. */
+  /** Whether there are records to replay for the follower. If not, the follower becomes live. */
   #lacks({ catalog, follower }: Pupil): boolean {
     if (follower.stopped) return false;
     follower.next = Math.max(follower.next, catalog.first);
@@ -96,7 +96,7 @@ export class Replay {
     return !follower.live;
   }
 
-  /** Gives every follower the records it needs from the piece of `segment` at `offset`. */
+  /** Delivers to every follower the records that it needs from the chunk of `segment` at `offset`. */
   #give(segment: number, offset: number, bytes: Buffer): void {
     const cursor = new RecordCursor(segmentSalt(this.#generation, segment));
     for (const { shard, catalog, follower } of this.#pupils) {
@@ -104,7 +104,7 @@ export class Replay {
         const sequence = Math.max(follower.next, catalog.first);
         const at = catalog.offset(sequence) - offset;
         const end = at + OVERHEAD + catalog.length(sequence);
-        // The piece begins with a whole record, unless the file has been cut short.
+        // The chunk begins with a whole record, unless the file has been truncated.
         if (catalog.segment(sequence) !== segment || at < 0 || (at > 0 && end > bytes.length)) break;
         const found = cursor.read(bytes, at, offset);
         if (found !== 'whole' || cursor.sequence !== sequence || cursor.shard !== shard) {
@@ -112,7 +112,7 @@ export class Replay {
           follower.fail(unreadable(`${file} has been damaged at offset ${offset + at}`));
           break;
         }
-        // Copied, so that a record that is kept for long does not keep the whole piece in memory.
+        // Copy, so that a long-lived record does not keep the whole chunk in memory.
         const body = Buffer.allocUnsafe(cursor.size - OVERHEAD);
         bytes.copy(body, 0, at + OVERHEAD, end);
         follower.give(sequence, cursor.kind === KIND.owner ? 'owner' : 'tasks', body);
@@ -124,6 +124,6 @@ export class Replay {
 function unreadable(what: string): HubError {
   return new HubError(
     'corrupt',
-    `a record can't be read any more: ${what}. Check the disk, and restore a backup`,
+    `a record has become unreadable: ${what}. Check the disk, and restore a backup`,
   );
 }

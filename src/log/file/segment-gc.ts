@@ -7,7 +7,7 @@ import { type Entry, OVERHEAD, RecordCursor, segmentName, segmentSalt } from './
 import type { SegmentUsage } from './segment-usage.ts';
 import type { Storage } from './storage.ts';
 
-/** Called with the position of a record once it is durable, or with the reason why it never will be. */
+/** Called with the position of a record once it is durable, or with the error that prevented the write. */
 export type Settle = (failure: HubError | undefined, segment: number, offset: number) => void;
 
 /** The dependencies and settings of a {@link SegmentGc}. */
@@ -21,20 +21,17 @@ export interface ReclaimerOptions {
   readonly generation: string;
   /** The size for a new segment, in bytes. */
   readonly segmentBytes: () => number;
-  /** How many bytes all segments together may take. */
+  /** The size limit of all segments together, in bytes. */
   readonly limit: () => number;
   /** Appends a record, which may have an old sequence number. */
   readonly enqueue: (entry: Entry, settle: Settle) => void;
-  /** Appends a mark with the bounds of what is retained at the time of writing. */
+  /** Appends a mark with the ranges that are retained when it is written. */
   readonly mark: (settle: (failure: HubError | undefined) => void) => void;
   /** The free space on the disk, in bytes. */
   readonly free: () => number;
 }
 
-/**
- * How many records are looked at, and how many bytes and records are copied, before the event loop can do something
- * else.
- */
+/** The work per event-loop iteration: records scanned, and bytes and records copied. */
 const LOOK = 20_000;
 const BATCH_BYTES = 256 * 1024;
 const BATCH_RECORDS = 256;
@@ -44,12 +41,12 @@ const SPARSE = 0.75;
 const TIGHT = 0.6;
 
 /**
- * Returns the space of forgotten records to the disk, by removing segments in which nothing is retained. Before that, a
- * mark must be durable, so that recovery does not miss their records.
+ * Reclaims disk space by removing segments without retained records. A mark must be durable first, so that recovery
+ * does not report their records as missing.
  *
- * A single old record, such as a task that nobody takes or the last decision of a quiet shard, would keep a whole
- * segment. So when this wastes too much space, the retained records of the sparsest segment are copied to the end of
- * the log, with their sequence numbers, and the segment can be removed.
+ * A single old record, such as an undelivered task or the last owner record of an idle shard, would pin a whole
+ * segment. When that wastes too much space, the retained records of the sparsest segment are copied to the end of the
+ * log with their sequence numbers, and the segment is removed.
  */
 export class SegmentGc {
   readonly #options: ReclaimerOptions;
@@ -62,7 +59,7 @@ export class SegmentGc {
     this.#options = options;
   }
 
-  /** Starts whatever is worth doing. Must be called when records have been forgotten, or a segment is full. */
+  /** Starts removing or compacting segments if that is due. Call it after a truncation, and when a segment is full. */
   check(): void {
     if (this.#busy || this.#stopped !== undefined) return;
     const { space, writer, segmentBytes, limit, free } = this.#options;
@@ -97,7 +94,10 @@ export class SegmentGc {
             this.#rest();
             this.check();
           } else {
-            logger.warn({ folder: storage.folder, error: error.message }, 'a log segment can not be removed');
+            logger.warn(
+              { folder: storage.folder, error: error.message },
+              'a log segment could not be removed',
+            );
             this.#rest();
           }
         });
@@ -155,7 +155,7 @@ export class SegmentGc {
       const cursor = new RecordCursor(segmentSalt(generation, segment));
       if (error !== undefined || cursor.read(record, 0, from) !== 'whole') {
         const file = `${storage.folder}/${segmentName(segment)}`;
-        logger.error({ file, offset: from, error: error?.message }, 'a log record can not be read any more');
+        logger.error({ file, offset: from, error: error?.message }, 'a log record has become unreadable');
         this.#unreadable.add(segment);
         return done(true);
       }

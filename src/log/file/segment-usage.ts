@@ -1,19 +1,19 @@
-/** A segment: up to where it is written, and how much of it is still retained. */
+/** The written length of a segment, and its retained records and bytes. */
 interface Segment {
   end: number;
   records: number;
   bytes: number;
 }
 
-/** Knows which segments there are, and how much of each is still needed. */
+/** Tracks the written and the retained bytes of each segment. */
 export class SegmentUsage {
-  /** How much of all segments is written, in bytes. */
+  /** The written size of all segments, in bytes. */
   used = 0;
   /** The size of all retained records, in bytes. */
   retained = 0;
   readonly #segments = new Map<number, Segment>();
 
-  /** Notes that `segment` is written up to `end`. */
+  /** Records that `segment` is written up to `end`. */
   extend(segment: number, end: number): void {
     const state = this.#segments.get(segment);
     this.used += end - (state?.end ?? 0);
@@ -30,12 +30,12 @@ export class SegmentUsage {
     return this.#segments.get(segment)?.end ?? 0;
   }
 
-  /** Notes that records with a total size of `bytes` are retained in `segment`. */
+  /** Counts records with a total size of `bytes` as retained in `segment`. */
   hold(segment: number, bytes: number, records = 1): void {
     this.#count(segment, records, bytes);
   }
 
-  /** Notes that such records are no longer retained there. */
+  /** The inverse of {@link retain}. */
   release(segment: number, bytes: number, records = 1): void {
     this.#count(segment, -records, -bytes);
   }
@@ -53,8 +53,8 @@ export class SegmentUsage {
   }
 
   /**
-   * The segment with the smallest retained fraction. This must be at most `share`, and at most `room` bytes. `current`
-   * and the segments in `except` are ignored.
+   * The segment with the smallest retained fraction, among those that retain at most `maxFraction` of their size and at
+   * most `maxBytes`. `current` and the segments in `except` are ignored.
    */
   sparsest(current: number, except: ReadonlySet<number>, share: number, room: number): number | undefined {
     let found: number | undefined;

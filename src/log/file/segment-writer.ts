@@ -26,7 +26,7 @@ import type { Done, Storage, StorageError, WritableFile } from './storage.ts';
  */
 export type Sync = 'always' | 'interval' | 'none';
 
-/** Where the previous process left the log. */
+/** Where the log ended when the previous process stopped. */
 export interface Left extends Place {
   /** The offset up to which the segment is certainly on the device. */
   readonly synced: number;
@@ -59,10 +59,10 @@ export interface SegmentWriterOptions {
  * commit then doesn't change the file size, and takes a single system call. On ext4, that has half the latency of a
  * write and fdatasync to a growing file. The bytes after the last record of a segment can be anything.
  *
- * After a failed write, the file is cut back before anything else happens, so half a group never becomes visible. If
- * the disk was full, the writer then continues. After any other error, nobody knows what the device holds, because a
- * failed fsync may drop the pages and succeed the next time. The writer has then failed for good, and every later call
- * returns that error.
+ * After a failed write, the file is truncated before anything else happens, so a partial group never becomes visible.
+ * If the disk was full, the writer then continues. After any other error, the contents of the device are unknown,
+ * because a failed fsync may drop the pages and succeed the next time. The writer has then failed permanently, and
+ * every later call returns that error.
  */
 export class SegmentWriter {
   #failure: HubError | undefined;
@@ -76,7 +76,7 @@ export class SegmentWriter {
   #salt = 0;
   #file: WritableFile | undefined;
   #timer: Timer | undefined;
-  /** Notes of where the log ends, written one after the other. The first one is being written. */
+  /** Queued writes of {@link END_FILE}. The first one is in progress. */
   readonly #notes: (() => void)[] = [];
   readonly #options: SegmentWriterOptions;
   readonly #durable: boolean;
@@ -95,10 +95,7 @@ export class SegmentWriter {
     return this.#failure;
   }
 
-  /**
-   * Continues where the previous process left the log, cutting off what follows. Otherwise, creates a first
-   * segment.
-   */
+  /** Continues at `tail`, and truncates what follows it. Without a tail, creates the first segment. */
   start(left: Left | undefined, done: (failure: HubError | undefined) => void): void {
     if (left === undefined) {
       this.#create(1, done);
@@ -125,10 +122,10 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes `entries` one after the other, and returns the position of the first one. Must not be called again before
+   * Writes `entries` in order, and passes the position of the first one to `done`. Must not be called again before
    * `done`. With `sync: always`, the entries are durable by then.
    *
-   * Errors: `exhausted` (the disk is full, and nothing was stored), `unavailable` (the writer has failed for good).
+   * Errors: `exhausted` (the disk is full, and nothing was stored), `unavailable` (the writer has failed permanently).
    */
   commit(entries: readonly Entry[], done: (failure: HubError | undefined, at: Place) => void): void {
     let size = 0;
@@ -163,7 +160,7 @@ export class SegmentWriter {
     });
   }
 
-  /** Makes everything durable, closes the file, and notes where the log ends. */
+  /** Makes everything durable, closes the file, and records where the log ends. */
   close(done: (failure: HubError | undefined) => void): void {
     this.#timer?.cancel();
     this.sync((failure) => {
@@ -178,8 +175,8 @@ export class SegmentWriter {
   }
 
   /**
-   * Notes that the log reaches to its end, which must be durable, so that a copy without its last files is not taken for
-   * the whole. If that fails, the previous note stays, and is right as well: the log reaches further.
+   * Writes the end of the log, which must be durable, to {@link END_FILE}, so that recovery detects a backup without
+   * its last segments. If the write fails, the previous value remains a valid lower bound.
    */
   #note(done: () => void): void {
     const text = encodeEnd(this.end);
@@ -198,8 +195,8 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes again what the previous process may not have flushed, because this process is about to rely on it. Another
-   * flush would not be enough: if one has failed before, the system may consider the data written.
+   * Rewrites the range that the previous process may not have flushed, because this process is about to rely on it.
+   * Another flush would not be enough: after a failed one, the kernel may consider the data written.
    */
   #rewrite(name: string, file: WritableFile, from: number, to: number, done: Done): void {
     if (from >= to) return done(undefined);
@@ -244,7 +241,7 @@ export class SegmentWriter {
     const name = segmentName(this.#segment);
     file.resize(this.#offset, (cutError) => {
       if (cutError !== undefined)
-        done(this.#fail(`${name} can't be cut back after a failed write`, cutError));
+        done(this.#fail(`${name} can't be truncated after a failed write`, cutError));
       else if (isFull(error)) done(this.#full());
       else done(this.#fail(`${name} can't be written`, error));
     });
@@ -274,15 +271,15 @@ export class SegmentWriter {
       if (file !== undefined) {
         this.#enter(segment, start.length, size, file);
         this.#first = start.length;
-        // Nobody waits for it.
+        // The commit does not wait for this write.
         this.#note(() => {});
         return done(undefined);
       }
-      // If the new file stayed, it would be taken for the last segment, and the current one for complete.
+      // If the new file stayed, recovery would treat it as the last segment, and the current one as complete.
       storage.remove([name], (removeError) => {
         const cause = error ?? new Error('no file');
         if (isFull(cause) && removeError === undefined) done(this.#full());
-        else done(this.#fail(`${name} can't be made`, removeError ?? cause));
+        else done(this.#fail(`${name} can't be created`, removeError ?? cause));
       });
     });
   }
@@ -308,7 +305,7 @@ export class SegmentWriter {
 
   #full(): HubError {
     return full(
-      `the disk of ${this.#options.storage.folder} is full; make room on it, or finish tasks so that the log shrinks`,
+      `the disk of ${this.#options.storage.folder} is full; free some space, or finish tasks so that the log shrinks`,
       'disk',
     );
   }

@@ -35,7 +35,7 @@ const GENERATION = /^[\w-]{1,40}$/;
 
 /** What all segments of a store have in common. */
 export interface Identity {
-  /** The unique name of the store: 1 to 40 letters, digits, _ and -. */
+  /** The unique id of the store: 1 to 40 letters, digits, _ and -. */
   readonly generation: string;
   readonly shards: number;
 }
@@ -46,8 +46,8 @@ export function segmentName(number: number): string {
 }
 
 /**
- * The file that says how far the log reached when its last segment was made, or when it was closed. Its name comes first,
- * so that copies begin with it.
+ * The file that records where the log ended when its last segment was created, or when it was closed. Its name sorts
+ * first, so that a backup copies it before the segments.
  */
 export const END_FILE = '000000000000.end';
 
@@ -74,7 +74,7 @@ export function segmentNumber(name: string): number | undefined {
   return digits === undefined ? undefined : Number(digits);
 }
 
-/** Returns an error if `generation` is not a valid name for a store. */
+/** Returns an error if `generation` is not a valid id for a store. */
 export function badGeneration(generation: string): HubError | undefined {
   if (GENERATION.test(generation)) return undefined;
   const message = `a log can't be named ${JSON.stringify(generation)}: use 1 to 40 letters, digits, _ and -`;
@@ -149,8 +149,8 @@ export function encodeOverhead(
 }
 
 /**
- * Reads records from a piece of a segment, without an object per record. When {@link read} has returned `whole`, the
- * fields describe that record.
+ * Reads records from a chunk of a segment without allocating an object per record. When {@link read} has returned
+ * `whole`, the fields describe that record.
  */
 export class RecordCursor {
   kind: Kind = KIND.tasks;
@@ -194,7 +194,7 @@ export function nextCandidate(bytes: Buffer, at: number): number {
   return bytes.indexOf(RECORD_MAGIC, at);
 }
 
-/** What a shard retains: the records from `first` to before `next`. */
+/** The retained range of a shard: `[first, next)`. */
 export interface Bounds {
   readonly first: number;
   readonly next: number;

@@ -2,14 +2,14 @@ import type { JetStreamManager } from 'nats';
 import { fromNatsError } from '../../nats/errors.ts';
 import type { Fill } from '../log.ts';
 
-/** How long to wait before asking an account without a limit again, in milliseconds. */
+/** The refresh interval for an account without a limit, in milliseconds. */
 const UNLIMITED_MS = 30_000;
 
 /**
- * Tracks how full the account is that the streams belong to.
+ * Tracks the storage usage of the NATS account that holds the streams.
  *
- * All streams of an account share its limit. NATS tells the storage limits of its servers only to the system account,
- * so only the limit of the account is known here.
+ * All streams of an account share its limit. NATS reports the limits of its servers only to the system account, so only
+ * the account's limit is known here.
  */
 export class AccountStore {
   private readonly jsm: JetStreamManager;
@@ -17,7 +17,7 @@ export class AccountStore {
   private readonly replicas: number;
   private limit = Infinity;
   private stored = 0;
-  /** Bytes that were ever appended here. */
+  /** The total bytes that this process has appended. */
   private appended = 0;
   private askedAt = -Infinity;
 
@@ -28,26 +28,26 @@ export class AccountStore {
   }
 
   /**
-   * In bytes of one copy of each record, although NATS counts all copies. This is an estimate, as others may have
-   * appended since the last request. `undefined` if the account has no limit, or it is unknown.
+   * The usage per replica, although NATS counts all replicas. It is an estimate, because other brokers may have
+   * appended since the last refresh. `undefined` if the account has no limit, or the limit is unknown.
    */
   get fill(): Fill | undefined {
     const { limit, stored, replicas } = this;
     return limit === Infinity ? undefined : { taken: stored / replicas, limit: limit / replicas };
   }
 
-  /** Notes that a record of that many bytes was stored. */
+  /** Counts a stored record of that many bytes. */
   add(bytes: number): void {
     this.appended += bytes * this.replicas;
     this.stored += bytes * this.replicas;
   }
 
-  /** Whether the user is not allowed to ask for the account. */
+  /** Whether the NATS user lacks the permission to read the account info. */
   get isForbidden(): boolean {
     return this.askedAt === Infinity;
   }
 
-  /** Asks NATS, if it is time to. For a user who is not allowed to ask, there is no known limit. */
+  /** Fetches the account info if a refresh is due. Without the permission to do so, the limit stays unknown. */
   async refresh(now: number): Promise<void> {
     if (this.isForbidden || (this.limit === Infinity && Math.abs(now - this.askedAt) < UNLIMITED_MS)) return;
     this.askedAt = now;
@@ -57,12 +57,12 @@ export class AccountStore {
       const tier = tiers?.[`R${this.replicas}` as keyof typeof tiers];
       const { limits, storage, memory } = tier ?? account;
       const most = this.storage === 'file' ? limits.max_storage : limits.max_memory;
-      // An account may have a limit for each number of replicas, which counts one copy only.
+      // Tiered limits (one per replica count) count only one replica.
       this.limit = most > 0 ? most * (tier ? this.replicas : 1) : Infinity;
       this.stored = (this.storage === 'file' ? storage : memory) + this.appended - appended;
     } catch (error) {
-      // Keep the last known figures, and ask again soon.
-      if (fromNatsError(error, 'asking for the account').code === 'permission') this.askedAt = Infinity;
+      // Keep the last known values until the next refresh.
+      if (fromNatsError(error, 'reading the account info').code === 'permission') this.askedAt = Infinity;
     }
   }
 }

@@ -7,7 +7,7 @@ import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import type { Stream } from './stream-state.ts';
 import type { Append } from '../log.ts';
 
-/** The result of an append: its sequence number, or the reason why there is none. */
+/** Receives the sequence number of an append, or its error. */
 export type Appended = (error: HubError | undefined, sequence: number) => void;
 
 interface Pending {
@@ -24,7 +24,7 @@ export interface AppenderOptions {
   readonly nats: NatsConnection;
   readonly jsm: JetStreamManager;
   readonly clock: Clock;
-  /** The prefix of the inbox for answers. */
+  /** The prefix of the inbox for PubAcks. */
   readonly inboxes: string;
 }
 
@@ -33,7 +33,7 @@ interface Answer {
   readonly error?: { readonly err_code?: number; readonly description?: string };
 }
 
-/** Milliseconds without an answer after which the fate of an append counts as unknown. */
+/** The timeout for a PubAck, in milliseconds. After it, the outcome of the append is unknown. */
 const ANSWER_MS = 2000;
 /** Milliseconds until an append that JetStream could not decide is sent again. The wait doubles each time. */
 const UNDECIDED_MS = 1;
@@ -42,11 +42,11 @@ const UNDECIDED_MAX_MS = 128;
 const ID = 'Nats-Msg-Id';
 
 /**
- * Sends appends to streams, and receives all answers through a single subscription.
+ * Publishes appends to streams, and receives all PubAcks through a single subscription.
  *
- * Every append carries its id, so retries within 30 s are stored only once. An owner's append also carries the sequence
- * number of the last owner record that it knows, which JetStream compares. If JetStream refuses the append, the last
- * owner record shows whether an earlier attempt of the same append was stored after all.
+ * Every append carries its id, so retries within 30 s are stored only once. An owner's append also carries the expected
+ * sequence number of the last owner record, which JetStream compares. If the comparison fails, the last owner record
+ * shows whether an earlier attempt of the same append was stored after all.
  */
 export class Appender {
   connected = true;
@@ -70,7 +70,7 @@ export class Appender {
     });
   }
 
-  /** Calls `done` once, later, after a few seconds at most. */
+  /** Calls `done` once, asynchronously, within a few seconds. */
   append(stream: Stream, append: Append, done: Appended): void {
     if (!this.connected) {
       this.clock.soon(() => done(undecided('NATS is not connected'), 0));
@@ -82,15 +82,15 @@ export class Appender {
     this.send(token, pending);
   }
 
-  /** Gives up on appends that have been waiting for an answer for too long. */
+  /** Fails the appends whose PubAck is overdue. */
   check(now: number): void {
     for (const [token, pending] of this.pending) {
       if (Math.abs(now - pending.sentAt) < ANSWER_MS) return;
-      this.settle(token, undecided(`NATS has not answered for ${ANSWER_MS} ms`), 0);
+      this.settle(token, undecided(`NATS has not responded for ${ANSWER_MS} ms`), 0);
     }
   }
 
-  /** Notes that the connection is lost, and with it all outstanding answers. */
+  /** Fails all pending appends, because their PubAcks are lost with the connection. */
   lost(): void {
     this.connected = false;
     for (const token of [...this.pending.keys()]) {
@@ -98,14 +98,14 @@ export class Appender {
     }
   }
 
-  /** Notes that NATS refused a message to that subject. */
+  /** Fails the pending appends to a subject for which NATS has denied the permission. */
   denied(subject: string): void {
     for (const [token, { stream, append }] of [...this.pending]) {
       if (stream.subjects[append.subject] === subject) this.settle(token, forbidden(subject), 0);
     }
   }
 
-  /** Resolves when every append has been answered. */
+  /** Resolves when no append is pending. */
   idle(): Promise<void> {
     if (this.pending.size === 0) return Promise.resolve();
     return new Promise((resolve) => this.whenIdle.push(resolve));
@@ -147,7 +147,7 @@ export class Appender {
   private answer(message: Msg): void {
     const token = Number(message.subject.slice(this.inbox.length + 1));
     const pending = this.pending.get(token);
-    // The append was given up, so its answer no longer matters. A retry gets its own.
+    // The append has already failed. A retry gets its own PubAck.
     if (pending === undefined) return;
     if (message.data.length === 0) return this.settle(token, undecided('the stream has no leader'), 0);
     const { seq = 0, error } = message.json<Answer>();
@@ -175,8 +175,7 @@ export class Appender {
   }
 
   /**
-   * The stream refused the append after comparing. It may still be stored, if the answer to an earlier attempt was
-   * lost.
+   * Handles a failed sequence comparison. The append may still be stored, if the PubAck of an earlier attempt was lost.
    */
   private async confirm(token: number, { stream, append }: Pending): Promise<void> {
     try {
@@ -184,7 +183,7 @@ export class Appender {
       if (last.header.get(ID) === append.id) return this.settle(token, undefined, last.seq);
     } catch (error) {
       if (apiCode(error) !== API.noMessage) {
-        // Without the comparison, the fate of the append is unknown, whatever went wrong here.
+        // Without the last record, the outcome of the append is unknown, whatever this error is.
         return this.settle(token, undecided(fromNatsError(error, 'reading').message), 0);
       }
     }
@@ -193,7 +192,7 @@ export class Appender {
       token,
       new HubError(
         'aborted',
-        `the last owner record of ${stream.name} is not ${expected}: another owner has written; let go of the shard`,
+        `the last owner record of ${stream.name} is not ${expected}: another owner has written; release the shard`,
       ),
       0,
     );
@@ -209,12 +208,14 @@ export class Appender {
 }
 
 function undecided(why: string): HubError {
-  return new HubError('unavailable', `${why}; the append is undecided: retry it`, { retryAfterMs: 100 });
+  return new HubError('unavailable', `${why}; the outcome of the append is unknown: retry it`, {
+    retryAfterMs: 100,
+  });
 }
 
 function forbidden(subject: string): HubError {
   return new HubError(
     'permission',
-    `NATS forbids appending to ${subject}; give the user of the broker that permission`,
+    `NATS forbids appending to ${subject}; grant that permission to the broker's NATS user`,
   );
 }

@@ -19,33 +19,31 @@ import type { StreamsPlan } from './provision.ts';
 import { generationOf, giveBack, lend, madeAs, openStreams } from './provision.ts';
 import type { Append, Durability, Extent, Fill, Log, LogReader, Reading, Replication } from '../log.ts';
 
-/** How to open a {@link JetStreamLog}. */
+/** Options of {@link JetStreamLog.open}. */
 export interface JetStreamLogOptions extends StreamsPlan, NatsAccess {
   readonly clock: Clock;
   readonly logger: Logger;
   /** The name under which NATS shows the connections of this broker. */
   readonly name: string;
   /**
-   * Whether the servers flush before they acknowledge (`sync_interval: always`). It has to be configured here because
-   * they don't tell their clients.
+   * Whether the servers flush before they acknowledge (`sync_interval: always`). NATS does not report this to clients,
+   * so it must be configured.
    */
   readonly sync: 'interval' | 'always';
 }
 
-/**
- * How often opening the log is tried while NATS is reachable, but does not answer. Each attempt takes a few seconds.
- */
+/** Attempts to open the log while NATS is reachable but does not respond. Each takes a few seconds. */
 const ATTEMPTS = 4;
 /** NATS counts headers as part of the payload. Ours are much smaller than this. */
 const HEADER_BYTES = 1024;
-/** Milliseconds between checks for unanswered appends and silent readers. */
+/** Milliseconds between checks for overdue PubAcks and silent consumers. */
 const LOOK_MS = 250;
 /** Milliseconds between requests for the state of a stream. Each request is for the next stream. */
 const REFRESH_MS = 1000;
 const PURGE_RETRY_MS = 1000;
 /** For each purge, however small, NATS reads a file of the stream and may rewrite it. That takes 5 ms and more. */
 const PURGE_EVERY_MS = 10_000;
-/** How much is removed from a stream at a time, and how long it then has for appends. */
+/** The size of one purge step, and the pause after it in which the stream accepts appends. */
 const PURGE_BYTES = 16 * 2 ** 20;
 const PURGE_PAUSE_MS = 20;
 /**
@@ -63,20 +61,20 @@ interface Cut {
   /** How many records are removed at a time. */
   readonly step: number;
   /**
-   * The last record that was known when the truncation was decided. Copies of everything that will be removed are in
-   * this record or before it.
+   * The last delivered record when the truncation was requested. Compaction has copied all live entries of the
+   * truncated range into this record or earlier ones.
    */
   readonly reliesOn: Given | undefined;
-  /** How often a server had failed when that record was given. */
+  /** The number of server failures so far when that record was delivered. */
   readonly losses: number;
 }
 
 /**
  * A log in NATS JetStream. Each shard has a stream, with one subject for tasks and one for its owner.
  *
- * An append of an owner record is answered only when this process has read the record. So whoever takes over a shard
- * knows by then everything that was decided before. Callers must keep at most one append in flight per shard and
- * subject, because retries could change the order of several.
+ * An append of an owner record completes only when this process has read the record, so a new owner has by then seen
+ * all records of its predecessors. Callers must keep at most one append in flight per shard and subject, because
+ * retries could reorder several.
  */
 export class JetStreamLog implements Log {
   readonly generation: string;
@@ -99,11 +97,11 @@ export class JetStreamLog implements Log {
   private readonly flushing = new Set<Timer>();
   /** The pending truncation of each shard. */
   private readonly cuts = new Map<number, Cut>();
-  /** How often a server has failed, and may have lost what it had not flushed. */
+  /** The number of server failures, each of which may have lost unflushed records. */
   private losses = 0;
   private cutting: Promise<void> | undefined;
   private explaining: Promise<void> | undefined;
-  /** Why NATS is not reached, as far as it was logged. Each server may have a reason of its own. */
+  /** The connection errors that have been logged. Each server may fail with a different one. */
   private readonly complaints = new Set<string>();
   private turn = 0;
   private refreshedAt = 0;
@@ -111,10 +109,10 @@ export class JetStreamLog implements Log {
   private closing: Promise<void> | undefined;
 
   /**
-   * Connects to NATS, finds or creates the streams, and checks what can be checked.
+   * Connects to NATS, finds or creates the streams, and checks their settings and the user's permissions.
    *
    * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few or too old
-   * servers, or streams of another kind), `exhausted` (no room for the streams). The message says what to do.
+   * servers, or incompatible streams), `exhausted` (no space for the streams).
    */
   static async open(options: JetStreamLogOptions): Promise<JetStreamLog> {
     const links: Link[] = [];
@@ -178,7 +176,7 @@ export class JetStreamLog implements Log {
 
   private async open(pool: Pool): Promise<void> {
     const { writing, options, generation } = this;
-    // No check of versions: it was made before the pool was registered, and every broker needs the streams from then on.
+    // No version check: it ran before the pool was registered, and from then on every broker needs the streams.
     const infos = await openStreams(writing.jsm, { ...options, generation, pool, shards: pool.shards });
     const streams = infos.map((info, index) => new Stream(options.prefix, pool.first + index, info));
     await Promise.all(streams.map((stream) => this.findOwner(stream)));
@@ -188,7 +186,7 @@ export class JetStreamLog implements Log {
 
   append(shard: number, append: Append, done: Parameters<Log['append']>[2]): void {
     const stream = this.stream(shard);
-    // The stream compares what the owner expects, not this process.
+    // JetStream checks `expectedOwner`, so skip the local check.
     const refused = this.closing
       ? closed()
       : refusal(append, append.expectedOwner ?? 0, MAX_RECORD_BYTES - HEADER_BYTES);
@@ -210,15 +208,15 @@ export class JetStreamLog implements Log {
     });
   }
 
-  /** Extends a full stream so that it can shrink. This works because its limit is only a configured one. */
+  /** Raises the configured limit of a full stream, so that its tasks can be settled and it can shrink. */
   private async lend(stream: Stream, append: Append, full: HubError, done: Appended): Promise<void> {
     try {
       await lend(this.writing.jsm, stream.name, 2 * (append.bytes.length + HEADER_BYTES), this.maxBytes);
     } catch (error) {
-      const { message } = fromNatsError(error, 'lending it room');
+      const { message } = fromNatsError(error, 'raising its limit');
       this.logger.warn(
         { stream: stream.name, error: message },
-        'a full stream has no room to settle what it holds',
+        'the limit of a full stream could not be raised to settle its tasks',
       );
       return done(full, 0);
     }
@@ -259,8 +257,8 @@ export class JetStreamLog implements Log {
     if (cut <= first) return;
     const step = Math.ceil((PURGE_BYTES * (next - first)) / Math.max(1, bytes));
     catalog.drop(cut);
-    // Copies of what is removed must be safe from a power failure first. If this process ends before that, the next
-    // owner of the shard truncates it.
+    // The copies of the removed entries must be safe from a power failure first. If this process exits before that, the
+    // next owner of the shard truncates it.
     const flushes = this.durability === 'stored' || this.durability === 'replicated';
     const reliesOn = given.last;
     const timer = this.clock.after(flushes ? FLUSHED_MS : 0, () => {
@@ -280,7 +278,7 @@ export class JetStreamLog implements Log {
     const { name } = this.stream(shard);
     this.writing.jsm.streams.info(name).then(
       ({ state }) => done(undefined, state.last_seq),
-      (error: unknown) => done(fromNatsError(error, `asking where the stream ${name} ends`), 0),
+      (error: unknown) => done(fromNatsError(error, `reading the last sequence of the stream ${name}`), 0),
     );
   }
 
@@ -293,8 +291,8 @@ export class JetStreamLog implements Log {
   }
 
   /**
-   * Estimates how much all streams together can still take before the fullest one, or their account, is full. It
-   * assumes that they continue to fill as before. The limits of the servers are not known here.
+   * Estimates how many bytes all streams together can accept before the fullest stream or the account is full, assuming
+   * that they keep filling in the same proportions. The limits of the servers are not known here.
    */
   room(): number {
     const { fill } = this.account;
@@ -314,7 +312,7 @@ export class JetStreamLog implements Log {
     return most === 0 ? left : left * (sum / most);
   }
 
-  /** The figures of the stream or of its account, whichever is fuller. */
+  /** The usage of the stream or of its account, whichever is fuller. */
   fill(shard: number): Fill {
     const { taken } = this.stream(shard);
     const { fill } = this.account;
@@ -356,7 +354,7 @@ export class JetStreamLog implements Log {
         this.appender.lost();
       },
       back: () => {
-        this.logger.info({}, 'connected to NATS again');
+        this.logger.info({}, 'reconnected to NATS');
         this.appender.connected = true;
         this.complaints.clear();
       },
@@ -393,7 +391,7 @@ export class JetStreamLog implements Log {
       try {
         if (!(await this.isVoid(stream, cut))) await this.remove(stream.name, cut);
         if (this.cuts.get(shard) === cut) this.cuts.delete(shard);
-        // The stream is truncated, whether or not NATS says how large it is now.
+        // The truncation has succeeded even if this refresh fails.
         await this.refresh(stream).catch(() => {});
       } catch (error) {
         const { message } = fromNatsError(error, 'truncating');
@@ -409,7 +407,7 @@ export class JetStreamLog implements Log {
     }
   }
 
-  /** Removes a little at a time, because the stream takes no appends meanwhile: 100 MB would take 30 ms and more. */
+  /** Purges in steps, because a purge blocks appends: 100 MB at once would take 30 ms and more. */
   private async remove(name: string, { from, before, step }: Cut): Promise<void> {
     const { streams } = this.writing.jsm;
     for (let next = from + step; next < before; next += step) {
@@ -420,7 +418,7 @@ export class JetStreamLog implements Log {
   }
 
   /**
-   * Whether the truncation must not happen. After a power failure, the copies that it relies on may be lost, and then
+   * Whether the truncation must be skipped. After a power failure, the copies that it relies on may be lost, and then
    * the originals must stay.
    */
   private async isVoid({ name }: Stream, { reliesOn, losses }: Cut): Promise<boolean> {
@@ -434,7 +432,7 @@ export class JetStreamLog implements Log {
     if (this.maxBytes < Infinity) await giveBack(jsm, info, this.maxBytes);
   }
 
-  /** Refreshes the next stream, and the one after it if there is news: NATS rarely fails for a single stream. */
+  /** Refreshes the next stream, and continues while availability changes: NATS rarely fails for a single stream. */
   private async inspect(): Promise<void> {
     this.turn = (this.turn + 1) % this.shards;
     const stream = this.stream(this.turn);
@@ -460,7 +458,7 @@ export class JetStreamLog implements Log {
     });
   }
 
-  /** Logs why the connection does not come back. The package for NATS says so only of new connections. */
+  /** Logs why reconnecting fails. The nats package reports the reason only for a new connection. */
   private async explain(): Promise<void> {
     try {
       const nats = await connectNats({ ...this.options, figures: undefined }, this.options.name, 'writing');
@@ -469,7 +467,7 @@ export class JetStreamLog implements Log {
       const { message } = fromNatsError(error, 'connecting to NATS');
       if (this.complaints.has(message) || this.appender.connected) return;
       this.complaints.add(message);
-      this.logger.error({ error: message }, 'NATS is not reached; it is tried again');
+      this.logger.error({ error: message }, 'NATS is unreachable; retrying');
     }
   }
 
@@ -484,7 +482,7 @@ export class JetStreamLog implements Log {
   }
 }
 
-/** Retries while the servers don't answer. Streams that were just created have no leader yet. */
+/** Retries while the servers don't respond. Streams that were just created have no leader yet. */
 async function patiently<T>(run: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -497,7 +495,7 @@ async function patiently<T>(run: () => Promise<T>): Promise<T> {
 }
 
 /**
- * How the log with that prefix was made, or undefined if there is none.
+ * The settings of the log with that prefix, or undefined if there is none.
  *
  * @throws HubError as {@link JetStreamLog.open} does.
  */
@@ -525,8 +523,8 @@ function checkServer({ info }: NatsConnection): void {
   if (info === undefined || info.max_payload >= MAX_RECORD_BYTES) return;
   throw new HubError(
     'precondition',
-    `this NATS takes messages of at most ${info.max_payload} bytes, and the broker writes up to ` +
-      `${MAX_RECORD_BYTES}; set max_payload: 8MB in the configuration of the servers, and allow the account no less`,
+    `this NATS accepts messages of at most ${info.max_payload} bytes, and the broker writes up to ` +
+      `${MAX_RECORD_BYTES}; set max_payload: 8MB in the configuration of the servers, and at least that for the account`,
     { field: 'nats.servers' },
   );
 }

@@ -7,18 +7,18 @@ import { HubError } from '../../std/errors.ts';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import type { ReplicationCheck } from '../../nats/versions.ts';
 
-/** What the streams of a log should look like. */
+/** The desired configuration of a log's streams. */
 export interface StreamsPlan {
   /** The prefix of all stream and subject names, which lets several logs share a NATS server. */
   readonly prefix: string;
   readonly shards: number;
-  /** The pool that the shards belong to, unless they are the original ones. */
+  /** The pool that the shards belong to. Default: the default pool. */
   readonly pool?: Pool;
   readonly replicas: number;
   readonly storage: 'file' | 'memory';
   /** The maximum size of a stream in bytes; 0 leaves it to the limits of the account and the servers. */
   readonly maxBytesPerShard: number;
-  /** The name for a new log. An existing one keeps its own. */
+  /** The id for a new log. An existing log keeps its own. */
   readonly generation: string;
   readonly clock: Clock;
 }
@@ -26,8 +26,8 @@ export interface StreamsPlan {
 /** Appends with the same id are stored only once within this time, in milliseconds. */
 const DUPLICATE_WINDOW_MS = 30_000;
 /**
- * A limit for the records of a subject that is never reached. With any such limit, and without one in bytes, NATS keeps
- * a stream in files of 4 MB instead of 8. A truncation rewrites up to half of one, and appends have to wait for that.
+ * A per-subject message limit that is never reached. With any such limit, and no byte limit, NATS stores a stream in
+ * blocks of 4 MB instead of 8. A truncation rewrites up to half a block, and appends wait for that.
  */
 const UNREACHED = Number.MAX_SAFE_INTEGER;
 /** The fraction of its limit by which a full stream is extended at a time. */
@@ -55,19 +55,18 @@ export function tasksSubject(prefix: string, shard: number): string {
   return `${prefix}.q.${shard}`;
 }
 
-/** The subject to which the owner of the shard appends decisions. */
+/** The subject to which the owner of the shard appends its records. */
 export function ownerSubject(prefix: string, shard: number): string {
   return `${prefix}.o.${shard}`;
 }
 
 /**
- * Finds or creates one stream per shard. Existing streams are upgraded if the plan asks for stronger settings, but
- * never downgraded. The first stream is created last, so if it exists, all others must exist, too.
+ * Finds or creates one stream per shard. Existing streams are upgraded if the plan has stronger settings, but never
+ * downgraded. The first stream is created last, so if it exists, all others must exist, too.
  *
- * @param checkReplication is asked before anything is changed, if streams are missing or have too few replicas
- * @throws HubError `precondition` if the streams were created with other shards or by another version, are stronger
- * than planned, or are incomplete; the message says what to do. Also throws whatever NATS refuses, see {@link
- * natsFault}.
+ * @param checkReplication is called before any change, if streams are missing or have too few replicas
+ * @throws HubError `precondition` if the streams were created with another shard count or by another version, have
+ * stronger settings than planned, or are incomplete. For errors of NATS, see {@link fromNatsError}.
  */
 export async function openStreams(
   jsm: JetStreamManager,
@@ -80,14 +79,14 @@ export async function openStreams(
   for (const info of existing) checkMeaning(info, plan);
   let generation = (!plan.pool && generationOf(existing[0])) || plan.generation;
   if (existing.some((info) => generationOf(info) !== generation)) {
-    throw refused(plan, 'its streams are of several generations; restore all of them from one backup');
+    throw refused(plan, 'its streams belong to different generations; restore all of them from one backup');
   }
   const missing = found.findIndex((info) => info === undefined);
   if (missing >= 0 && (found[0] !== undefined || existing.some(({ state }) => state.last_seq > 0))) {
     throw refused(
       plan,
       `the stream ${streamName(plan.prefix, first + missing)} is missing; restore it from a backup, or choose another ` +
-        'nats.streamPrefix to begin anew',
+        'nats.streamPrefix to start from scratch',
     );
   }
   if (missing >= 0 || existing.some(({ config }) => config.num_replicas < plan.replicas)) {
@@ -95,7 +94,7 @@ export async function openStreams(
     await checkReplication?.(plan.replicas, `${action} of the log ${plan.prefix}`);
   }
   if (existing.length === 0 && !plan.pool) generation = await claim(jsm, plan);
-  // The first one is changed last, too. If only others have more copies, there was no room for all to have them.
+  // The first stream is also updated last. If only others have more replicas, an upgrade ran out of space.
   const copies = found[0]?.config.num_replicas ?? 0;
   const open = async (index: number): Promise<StreamInfo> => {
     const info = found[index];
@@ -104,19 +103,19 @@ export async function openStreams(
       wanted.num_replicas = Math.max(plan.replicas, info.config.num_replicas);
     return info === undefined ? await make(jsm, wanted) : await strengthen(jsm, info, wanted);
   };
-  // A single server checks its room and reserves it in two steps. Requests that come together may get more than it has,
-  // and then it refuses even to lower their limits.
+  // A single server checks and reserves storage in two steps. Concurrent requests may reserve more than it has, and
+  // then it refuses even to lower their limits.
   const atOnce = plan.maxBytesPerShard > 0 && plan.replicas === 1 ? 1 : AT_ONCE;
   const others = await inTurns(plan.shards - 1, (index) => open(index + 1), atOnce);
   return [await open(0), ...others];
 }
 
-/** How an existing log was made, or undefined if there is none with that prefix. */
+/** The settings of an existing log, or undefined if there is none with that prefix. */
 export async function madeAs(
   jsm: JetStreamManager,
   prefix: string,
 ): Promise<Pick<StreamsPlan, 'shards' | 'replicas' | 'storage'> | undefined> {
-  // The second stream is there even if the first one was lost.
+  // Fall back to the second stream, in case the first one was lost.
   const info = (await find(jsm, { prefix }, 0)) ?? (await find(jsm, { prefix }, 1));
   const shards = info?.config.metadata?.[SHARDS];
   if (info === undefined || shards === undefined) return undefined;
@@ -125,8 +124,8 @@ export async function madeAs(
 }
 
 /**
- * Decides the generation of a new log. If several brokers start it together, the one that creates a certain stream
- * first wins. That is not the stream created last, whose existence shows that the log is complete.
+ * Decides the generation of a new log. If several brokers start together, the one that first creates the stream of
+ * shard 1 wins. Shard 0 can't serve for this, because its stream is created last, to show that the log is complete.
  */
 async function claim(jsm: JetStreamManager, plan: StreamsPlan): Promise<string> {
   const shard = plan.shards > 1 ? 1 : 0;
@@ -135,7 +134,8 @@ async function claim(jsm: JetStreamManager, plan: StreamsPlan): Promise<string> 
     return plan.generation;
   } catch (error) {
     const info = apiCode(error) === API.taken ? await appearing(jsm, plan, shard) : undefined;
-    if (info === undefined) throw fromNatsError(error, `making the stream ${streamName(plan.prefix, shard)}`);
+    if (info === undefined)
+      throw fromNatsError(error, `creating the stream ${streamName(plan.prefix, shard)}`);
     checkMeaning(info, plan);
     return generationOf(info) ?? plan.generation;
   }
@@ -156,8 +156,8 @@ async function appearing(
 }
 
 /**
- * Raises the limit of a full stream to make room for that many bytes, until {@link giveBack} restores it. This allows
- * settling what is in the stream, so that it can shrink.
+ * Raises the limit of a full stream to make space for that many bytes, until {@link restoreLimit} lowers it. The tasks
+ * in the stream can then be settled, so that it can shrink.
  */
 export async function lend(jsm: JetStreamManager, name: string, bytes: number, limit: number): Promise<void> {
   const { config, state } = await jsm.streams.info(name);
@@ -182,7 +182,7 @@ function isShort(bytes: number, limit: number): boolean {
   return bytes <= limit / 2;
 }
 
-/** The name of the log that a stream belongs to. If a log is created anew, it gets another name. */
+/** The id of the log that a stream belongs to. A recreated log gets a new id. */
 export function generationOf(info: StreamInfo | undefined): string | undefined {
   return info?.config.metadata?.[GENERATION];
 }
@@ -226,7 +226,7 @@ async function find(
     return await jsm.streams.info(name);
   } catch (error) {
     if (apiCode(error) === API.noStream) return undefined;
-    throw fromNatsError(error, `looking for the stream ${name}`);
+    throw fromNatsError(error, `looking up the stream ${name}`);
   }
 }
 
@@ -237,29 +237,32 @@ async function make(
   try {
     return await jsm.streams.add(wanted);
   } catch (error) {
-    throw fromNatsError(error, `making the stream ${wanted.name}`);
+    throw fromNatsError(error, `creating the stream ${wanted.name}`);
   }
 }
 
-/** Checks that the records of an existing stream mean the same as ours. */
+/** Checks that an existing stream has the planned shard count, pool and record format. */
 function checkMeaning({ config }: StreamInfo, plan: StreamsPlan): void {
   const { metadata = {} } = config;
   const shards = metadata[SHARDS];
   if (shards === undefined) {
-    throw refused(plan, `the stream ${config.name} is not of AgentHub; choose another nats.streamPrefix`);
+    throw refused(
+      plan,
+      `the stream ${config.name} was not created by AgentHub; choose another nats.streamPrefix`,
+    );
   }
   if (Number(shards) !== plan.shards) {
     throw refused(
       plan,
-      `it was made with ${shards} shards; set shards to ${shards}, or choose another nats.streamPrefix and \`agenthub import\` what is here`,
+      `it was created with ${shards} shards; set shards to ${shards}, or choose another nats.streamPrefix and \`agenthub import\` this log`,
       'shards',
     );
   }
   if (metadata[POOL] !== plan.pool?.name) {
     throw refused(
       plan,
-      `the stream ${config.name} is of the pool ${metadata[POOL] ?? 'default'}, not ${plan.pool?.name ?? 'default'}: ` +
-        'the document of its pools was lost; restore all from one backup',
+      `the stream ${config.name} belongs to the pool ${metadata[POOL] ?? 'default'}, not ${plan.pool?.name ?? 'default'}: ` +
+        'the list of pools was lost; restore all streams from one backup',
     );
   }
   for (const [key, ours] of Object.entries(FORMAT)) {
@@ -267,7 +270,7 @@ function checkMeaning({ config }: StreamInfo, plan: StreamsPlan): void {
     throw refused(
       plan,
       `${config.name} has ${key} ${String(metadata[key])}, and this version reads ${ours}; run the version that ` +
-        'made it, or choose another nats.streamPrefix',
+        'created it, or choose another nats.streamPrefix',
     );
   }
 }
@@ -281,8 +284,8 @@ async function strengthen(
   const weaker = (key: string, has: unknown, says: unknown, how: string): HubError =>
     new HubError(
       'precondition',
-      `the stream ${config.name} has ${String(has)}, and ${key} says ${String(says)}: a log is never made weaker ` +
-        `by itself; ${how}`,
+      `the stream ${config.name} has ${String(has)}, but ${key} is ${String(says)}: a log is never downgraded ` +
+        `automatically; ${how}`,
       { field: key },
     );
   const { num_replicas: replicas = 1, max_bytes: limit = -1 } = wanted;
@@ -319,7 +322,7 @@ function refused(plan: StreamsPlan, why: string, field = 'nats.streamPrefix'): H
   return new HubError('precondition', `the log ${plan.prefix} on NATS can't be used: ${why}`, { field });
 }
 
-/** Calls `run` for 0 to `count - 1`, `atOnce` at a time, and returns the results. */
+/** Calls `run` for 0 to `count - 1`, `concurrency` at a time, and returns the results. */
 async function inTurns<T>(count: number, run: (index: number) => Promise<T>, atOnce = AT_ONCE): Promise<T[]> {
   const outcomes: T[] = [];
   for (let start = 0; start < count; start += atOnce) {

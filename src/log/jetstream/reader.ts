@@ -19,21 +19,21 @@ export interface Link {
   readonly jsm: JetStreamManager;
 }
 
-/** A record that was given to a reader: its sequence number, and when it was stored. */
+/** Identifies a delivered record by its sequence number and the time at which it was stored. */
 export interface Given {
   readonly sequence: number;
   readonly storedAt: string;
 }
 
-/** What a {@link StreamReader} reads, and whom it notifies. */
+/** Options of {@link StreamReader}. */
 export interface StreamReaderOptions {
   /** The connection for readers that have caught up. It carries only new records, because owners wait for them. */
   readonly following: Link;
-  /** The connection for readers that are catching up. Their flood of records would delay everything else. */
+  /** The connection for readers that are catching up, whose backlog would delay other traffic. */
   readonly replaying: Link;
   /** Limits the bytes in flight on the replaying connection. */
   readonly replays: ByteSemaphore;
-  /** Says whether NATS has refused to tell this user about the account. */
+  /** Whether the NATS user lacks the permission to read the account info. */
   readonly account: { readonly isForbidden: boolean };
   readonly clock: Clock;
   readonly stream: string;
@@ -46,26 +46,27 @@ export interface StreamReaderOptions {
   /** The first record that this process still retains, although the stream may have earlier ones. */
   readonly first: () => number;
   /**
-   * The last record that any reader of this process was given. Truncations by this process may rely on its existence.
+   * The last record that any reader of this process has delivered. Truncations by this process may rely on its
+   * existence.
    */
   readonly given: { last: Given | undefined };
-  /** Called before a record is given. */
+  /** Called before a record is delivered. */
   readonly coming: (sequence: number, subject: Subject, length: number) => void;
-  /** Called after records were given, and when reading has ended. */
+  /** Called after records were delivered, and when reading has ended. */
   readonly moved: () => void;
   readonly stopped: (reader: StreamReader) => void;
 }
 
 /**
- * Reads a stream through a push consumer. The consumer is replaced whenever it may have missed something: after a gap
- * in its deliveries, after a reconnect, or after too much silence.
+ * Reads a stream through a push consumer. The consumer is replaced whenever it may have missed a record: after a gap in
+ * its deliveries, after a reconnect, or when its heartbeats stop.
  *
- * If servers lose power before they flush, a stream can lose its tail and then reuse the sequence numbers. Reading on
- * from the last known number would then skip acknowledged records. So before a consumer is created, the last record
- * that was given must still be there, identified by the nanosecond at which the stream stored it.
+ * If servers lose power before they flush, a stream can lose its tail and then reuse the sequence numbers. Continuing
+ * from the last known number would then skip acknowledged records. So before a consumer is created, the last delivered
+ * record must still exist, identified by the nanosecond at which the stream stored it.
  */
 export class StreamReader implements Reading {
-  /** The sequence number of the next record to give. */
+  /** The sequence number of the next record to deliver. */
   next: number;
   caughtUp = false;
   private readonly options: StreamReaderOptions;
@@ -74,14 +75,14 @@ export class StreamReader implements Reading {
   private stoppedAlready = false;
   /** The last record that was durable when reading began. */
   private target: number | undefined;
-  /** The last record that this reader gave. */
+  /** The last record that this reader delivered. */
   private last: Given | undefined;
   private subscription: Subscription | undefined;
   private consumer: string | undefined;
   private delivered = 0;
   private heardAt = 0;
   private retry: Timer | undefined;
-  /** Returns its share of the allowance for replays. */
+  /** Releases this reader's permit of the replay semaphore. */
   private giveBack: (() => void) | undefined;
 
   constructor(options: StreamReaderOptions) {
@@ -146,18 +147,18 @@ export class StreamReader implements Reading {
         if (stale()) return giveBack();
         this.giveBack = giveBack;
       }
-      // Taken before the stream is asked, because other readers go on reading in the meantime.
+      // Take this before fetching the stream state, because other readers advance in the meantime.
       const { last } = this.options.given;
-      // Looked for before the stream is asked where it begins, because others may truncate it in the meantime.
+      // Look for the record before fetching the first sequence, because other brokers may truncate it in between.
       const missing = last && !(await isStored(following.jsm, stream, last)) ? last : undefined;
       const { state } = await following.jsm.streams.info(stream);
       if (stale()) return;
       if (missing && missing.sequence >= state.first_seq) return this.fail(this.lost(missing, state));
       if (this.last && state.first_seq > this.last.sequence + 1)
         return this.fail(this.overtaken(state.first_seq));
-      // The stream may have lost its tail since reading began, and then nothing comes that would reach the target.
+      // If the stream has lost its tail since reading began, the original target would never be reached.
       this.target = Math.min(this.target ?? Infinity, state.last_seq);
-      // A reader that was given something must continue right behind it, to notice if others have truncated more.
+      // After its first record, a reader must continue without a gap, to detect truncations by other brokers.
       if (!this.last) this.next = Math.max(this.next, state.first_seq, this.options.first());
       this.settle();
       if (stale()) return;
@@ -180,21 +181,23 @@ export class StreamReader implements Reading {
     }
   }
 
-  /** Resolves when the stream has a leader. Only this is {@link hedged}: other answers hold a whole record. */
+  /**
+   * Resolves when the stream has a leader. Only this request is {@link hedged}: other responses carry a whole record.
+   */
   private async reachStream(): Promise<StreamState> {
     const { following, stream, clock } = this.options;
     return (await hedged(clock, () => following.jsm.streams.info(stream))).state;
   }
 
   /**
-   * Resolves when the servers have the leader that makes consumers. The request for one can't be {@link hedged}, but that
-   * for the account goes to the same leader. A user who may not ask it takes the chance.
+   * Resolves when the cluster has a meta leader, which creates consumers. Creating a consumer can't be {@link hedged},
+   * but the account info request goes to the same leader. A user without that permission skips the check.
    */
   private async reachCluster(): Promise<void> {
     const { following, clock, account } = this.options;
     if (account.isForbidden) return;
     await hedged(clock, () => following.jsm.getAccountInfo()).catch((error: unknown) => {
-      if (fromNatsError(error, 'asking for the account').code !== 'permission') throw error;
+      if (fromNatsError(error, 'reading the account info').code !== 'permission') throw error;
     });
   }
 
@@ -217,13 +220,13 @@ export class StreamReader implements Reading {
     });
   }
 
-  /** The error if a record that was given is neither stored nor truncated. */
+  /** The error for a delivered record that is neither stored nor truncated. */
   private lost(last: Given, state: StreamState): HubError {
     return new HubError(
       'corrupt',
       `the stream ${this.options.stream} has lost acknowledged records: it ends at ${state.last_seq}, and record ` +
-        `${last.sequence} is not the one that was read before; restart the broker, so that it begins with what is ` +
-        'left (nats.sync tells how to lose nothing)',
+        `${last.sequence} is not the one that was read before; restart the broker, so that it recovers what is ` +
+        'left (see nats.sync to prevent such losses)',
     );
   }
 
@@ -244,13 +247,13 @@ export class StreamReader implements Reading {
     if (this.last && sequence > this.last.sequence + 1) return this.fail(this.overtaken(sequence));
     const isNext = sequence >= this.next;
     if (isNext) this.next = sequence + 1;
-    // Truncated records may only be skipped at the beginning. After a record that was given, they would be missing.
+    // Truncated records may be skipped only before the first delivery. Later, skipping would leave a gap.
     if (isNext && (this.last !== undefined || sequence >= this.options.first())) {
       this.last = { sequence, storedAt };
       const { given } = this.options;
       if (sequence > (given.last?.sequence ?? 0)) given.last = this.last;
       const subject = message.subject === ownerSubject ? 'owner' : 'tasks';
-      // Copied, because the original is part of a larger buffer of the socket, and would keep all of it in memory.
+      // Copy, because the original is a slice of a socket buffer, and would keep all of it in memory.
       const bytes = Buffer.from(message.data);
       this.options.coming(sequence, subject, bytes.length);
       reader.record(sequence, subject, bytes);
@@ -271,14 +274,14 @@ export class StreamReader implements Reading {
   }
 
   /**
-   * The error if records were truncated before they were read. The reader has missed the decisions in them, so it must
-   * start from scratch.
+   * The error for records that were truncated before they were read. The reader has missed the transitions in them, so
+   * it must start from scratch.
    */
   private overtaken(sequence: number): HubError {
     return new HubError(
       'aborted',
       `the stream ${this.options.stream} was truncated up to ${sequence}, past what was read; ` +
-        'reading begins anew',
+        'reading restarts from the beginning',
     );
   }
 

@@ -9,25 +9,25 @@ type AppendDone = Parameters<Log['append']>[2];
 /** The approximate number of bytes that a stream stores in addition to each record: frame, subject and headers. */
 export const OVERHEAD_BYTES = 160;
 
-/** What this process knows about the stream of a shard. */
+/** This process's view of the stream of a shard. */
 export class Stream {
   readonly name: string;
   readonly subjects: Readonly<Record<Subject, string>>;
   /** The lengths of records that this process appended or read. */
   readonly catalog: RecordIndex;
-  /** The size in the store of NATS when last asked, plus what has been appended here since. */
+  /** The size that NATS last reported, plus what this process has appended since. */
   stored: number;
   readonly readers = new Set<StreamReader>();
-  /** The last record that any of the readers gave. */
+  /** The last record that any reader has delivered. */
   readonly given: { last: Given | undefined } = { last: undefined };
-  /** How often a server had failed when a reader last gave a record. */
+  /** The number of server failures so far when a reader last delivered a record. */
   lossesBefore = 0;
   replication: Replication = { available: true, behind: 0, lag: 0 };
   /** The last sequence number that the leader reported. */
   private lastSequence = 0;
-  /** Bytes that appends ever added to `stored`. */
+  /** The total bytes that appends have added to `stored`. */
   private added = 0;
-  /** Owner records that are stored, but that some reader has not been given yet. */
+  /** Owner records that are stored, but that some reader has not delivered yet. */
   private unread: { readonly sequence: number; readonly done: AppendDone }[] = [];
 
   constructor(prefix: string, shard: number, { state }: StreamInfo) {
@@ -39,17 +39,14 @@ export class Stream {
     this.stored = state.bytes;
   }
 
-  /**
-   * The approximate size in the store of NATS. A reader that has caught up has seen every record, so it can be
-   * computed.
-   */
+  /** The approximate size in NATS. It is computed locally if a reader has caught up, and so has seen every record. */
   get taken(): number {
     const { first, next, bytes } = this.catalog;
     for (const reader of this.readers) if (reader.caughtUp) return bytes + (next - first) * OVERHEAD_BYTES;
     return this.stored;
   }
 
-  /** Notes that the stream has that record. */
+  /** Adds a record to the index. */
   note(sequence: number, subject: Subject, length: number): void {
     const { catalog } = this;
     if (sequence < catalog.first) return;
@@ -58,8 +55,8 @@ export class Stream {
   }
 
   /**
-   * Notes that a record was appended by this process. For an owner record, `done` is called only when all readers that
-   * have caught up have been given it.
+   * Accounts for a record that this process has appended. For an owner record, `done` is called only when all readers
+   * that have caught up have delivered it.
    */
   appended(sequence: number, subject: Subject, length: number, done: AppendDone): void {
     this.note(sequence, subject, length);
@@ -69,7 +66,7 @@ export class Stream {
     else done(undefined, sequence);
   }
 
-  /** Called when readers have advanced. Answers the appends that were waiting for them. */
+  /** Called when readers have advanced. Completes the appends that were waiting for them. */
   release(): void {
     while (this.unread.length > 0 && this.isRead(this.unread[0]!.sequence)) {
       const { done, sequence } = this.unread.shift()!;
@@ -78,8 +75,8 @@ export class Stream {
   }
 
   /**
-   * Asks NATS for the current state of the stream, because other processes append and truncate, too. `copies` is how
-   * many it should have.
+   * Fetches the state of the stream, because other processes append and truncate, too. `replicaCount` is the configured
+   * replica count.
    */
   async refresh(ask: (name: string) => Promise<StreamInfo>, copies: number): Promise<StreamInfo> {
     const { added } = this;
@@ -95,9 +92,7 @@ export class Stream {
     return info;
   }
 
-  /**
-   * The number of records that the stream is known to have, and that its slowest reader here has not been given yet.
-   */
+  /** The number of known records that the slowest local reader has not delivered yet. */
   get lag(): number {
     const last = Math.max(this.lastSequence, this.catalog.next - 1);
     let most = 0;
@@ -111,7 +106,7 @@ export class Stream {
   }
 }
 
-/** Servers that keep only one copy report nothing about replicas, even if somebody has lowered their number. */
+/** NATS reports no replicas for a stream with only one, even if its replica count was lowered by hand. */
 function replicationOf(cluster: StreamInfo['cluster'], copies: number): Replication {
   const replicas = cluster?.replicas ?? [];
   const current = replicas.filter((one) => one.current && one.offline !== true).length;

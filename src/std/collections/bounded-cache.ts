@@ -1,14 +1,14 @@
 /**
- * A map that remembers recent keys: at least the last `least` keys that were set, and at most twice as many. If values
- * weigh more than 1, it remembers as many fewer.
+ * A two-generation cache. It keeps at least the last `capacity` keys that were set, and at most twice as many. With
+ * `weigh`, the capacity bounds the total weight instead of the number of keys.
  *
- * A plain Map that drops its oldest key for each new one would do the same, but far more slowly: to find the oldest
- * key, it has to skip every entry deleted since it last grew, which can be thousands each time.
+ * A plain Map that evicts its oldest key would be far slower: to find that key, it has to skip every entry deleted
+ * since it last grew, which can be thousands each time.
  */
 export class BoundedCache<Value> {
   private readonly least: number;
   private readonly weigh: (value: Value) => number;
-  /** The weight of the newer ones. */
+  /** The total weight of the newer generation. */
   private weight = 0;
   private newer = new Map<string | number, Value>();
   private older = new Map<string | number, Value>();

@@ -1,20 +1,21 @@
-/** The entries move to a new Map after this many deletions for each of them, and at least after so many in all. */
+/** The entries move to a new Map after `MIN_DELETIONS` deletions plus this many per entry. */
 const PER_ENTRY = 8;
 const LEAST = 64;
-/** No more entries than this are moved, which takes a millisecond. So many grow old anyway. */
+/** Larger maps are not moved: it would take over a millisecond, and their entries get promoted anyway. */
 const MOST = 10_000;
 
 /**
- * A Map that lives long, for entries that come and go all the time, such as calls that wait for their answers.
+ * A long-lived Map for short-lived entries, such as calls that wait for their responses.
  *
- * A plain one keeps all that passes through it from dying young. V8 replaces its table every few deletions, and the former
- * table points to the next. Once one of them is in the old generation, which the first full collection sees to, all that
- * follow are reachable until the next full collection, with their values. So the entries move to a new Map now and then.
+ * A plain Map causes all its values to be promoted to the old generation. V8 replaces the hash table every few
+ * deletions, and each former table references the next. Once one table is old, as after the first full collection, all
+ * later tables and their values stay reachable until the next full collection. So the entries periodically move to a
+ * new Map.
  */
 export class ChurnMap<Key, Value> {
   private map = new Map<Key, Value>();
   private deleted = 0;
-  /** How many iterations have begun and not ended. The entries don't move under them. */
+  /** The number of iterations in progress. The entries don't move during one. */
   private visitors = 0;
 
   get size(): number {
@@ -53,7 +54,7 @@ export class ChurnMap<Key, Value> {
     return this.visit((map) => map.values());
   }
 
-  /** Like that of a Map: in the order of insertion, and it sees what changes meanwhile. */
+  /** Iterates like a Map: in insertion order, including entries that are added meanwhile. */
   [Symbol.iterator](): Generator<[Key, Value], undefined> {
     return this.visit((map) => map.entries());
   }

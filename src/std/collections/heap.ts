@@ -10,12 +10,12 @@ const ABSENT = 0;
  * grow with the number of entries and with the highest slot. Operations take O(log n).
  */
 export class SlotHeap {
-  /** By place in the heap. */
+  /** Indexed by position in the heap. */
   private keys = new Float64Array(16);
   private ties = new Float64Array(16);
   private slots = new Uint32Array(16);
   private count = 0;
-  /** By slot: its place + 1, or ABSENT. */
+  /** Indexed by slot: its position + 1, or ABSENT. */
   private places = new Uint32Array(16);
 
   get size(): number {
@@ -67,7 +67,7 @@ export class SlotHeap {
     return slot;
   }
 
-  /** Moves an entry to its proper place, beginning at `start`, whose former entry may be overwritten. */
+  /** Sifts an entry up or down from `start`, whose former entry may be overwritten. */
   private settle(start: number, slot: number, key: number, tie: number): void {
     let place = start;
     while (place > 0) {
@@ -85,7 +85,7 @@ export class SlotHeap {
     this.put(place, slot, key, tie);
   }
 
-  /** The child of `place` that comes first, or -1. */
+  /** The smallest child of `position`, or -1. */
   private firstChild(place: number): number {
     const start = place * ARITY + 1;
     if (start >= this.count) return -1;

@@ -9,10 +9,10 @@ import { SeededRandom } from '../../support/random.ts';
 
 const MIB = 1024 * 1024;
 
-/** What was answered: the error, or the response. */
+/** The outcome of a call: the error, or the response. */
 type Answer = HubError | string;
 
-/** Messages take a millisecond; `times` says how often each arrives. */
+/** A bus with a latency of 1 ms that delivers each message `times` times. */
 class Network implements Bus {
   readonly clock = new VirtualClock();
   connected = true;
@@ -73,8 +73,8 @@ function pair(): {
 
 const error = (code: string): unknown => expect.objectContaining({ name: 'HubError', code });
 
-describe('a question to another broker', () => {
-  test('is answered by it', () => {
+describe('RPC between brokers', () => {
+  test('a call returns the response of the other broker', () => {
     const { network, ask } = pair();
     fc.assert(
       fc.property(fc.array(fc.string({ unit: 'binary', maxLength: 60 }), { maxLength: 10 }), (bodies) => {
@@ -86,7 +86,7 @@ describe('a question to another broker', () => {
     expect(network.clock.pending).toBe(0);
   });
 
-  test('may be answered later, and in another order', () => {
+  test('responses may come later, and in any order', () => {
     const { network, far, ask } = pair();
     far.answer('wait', (request, answer) => {
       network.clock.after(Number(request.toString()), () => answer(undefined, request));
@@ -99,7 +99,7 @@ describe('a question to another broker', () => {
     expect(slow).toEqual(['500']);
   });
 
-  test('is answered once, whatever the network repeats', () => {
+  test('a call completes once even if the network duplicates messages', () => {
     const { network, far, ask } = pair();
     network.times = 3;
     far.answer('chatter', (_request, answer) => {
@@ -112,7 +112,7 @@ describe('a question to another broker', () => {
     expect(network.published).toBe(1 + network.times);
   });
 
-  test('is answered by the error as the other broker has it', () => {
+  test('a call fails with the error of the other broker', () => {
     const { network, far, ask } = pair();
     const details = { field: 'task.id', limit: 'limits.mailboxDepth', retryAfterMs: 1500 };
     far.answer('refuse', (_request, answer) =>
@@ -134,7 +134,7 @@ describe('a question to another broker', () => {
     ]);
   });
 
-  test('that nobody answers in time is unavailable, and an answer that comes later is not heard', () => {
+  test('a call that times out fails as unavailable, and its late response is ignored', () => {
     const { network, far, ask } = pair();
     far.answer('wait', (request, answer) => {
       network.clock.after(1_500, () => answer(undefined, request));
@@ -150,7 +150,7 @@ describe('a question to another broker', () => {
     expect(lost).toEqual([error('unavailable')]);
   });
 
-  test('is unavailable without a connection, but not before the asker is done asking', () => {
+  test('a call without a connection fails as unavailable, asynchronously', () => {
     const { network, ask } = pair();
     network.connected = false;
     const answers = ask('echo');
@@ -159,7 +159,7 @@ describe('a question to another broker', () => {
     expect(answers).toEqual([error('unavailable')]);
   });
 
-  test('of a former start with the same id is not answered to the next', () => {
+  test('a response to an earlier run of the same broker id is ignored', () => {
     const { network, near, ask } = pair();
     const former = ask('echo', 'former');
     near.stop();
@@ -173,7 +173,7 @@ describe('a question to another broker', () => {
     expect(answers).toEqual([error('unimplemented')]);
   });
 
-  test('or its answer may have nearly 8 MiB, and is refused beyond', () => {
+  test('requests and responses may have nearly 8 MiB, and larger ones are refused', () => {
     const { network, far, ask } = pair();
     far.answer('bytes', (request, answer) => answer(undefined, Buffer.alloc(Number(request.toString()))));
     const answers = [
@@ -189,8 +189,8 @@ describe('a question to another broker', () => {
   });
 });
 
-describe('a broker', () => {
-  test('that stops leaves no question open, and asks none', () => {
+describe('BusPeers', () => {
+  test('stopping fails all pending and later calls', () => {
     const { network, near, ask } = pair();
     const open = ask('echo');
     near.stop();
@@ -200,7 +200,7 @@ describe('a broker', () => {
     expect(network.clock.pending).toBe(0);
   });
 
-  test('ignores what is neither question nor answer', () => {
+  test('malformed messages are ignored', () => {
     const { network, ask } = pair();
     const answers = ask('echo', 'still here');
     fc.assert(

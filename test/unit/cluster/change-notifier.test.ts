@@ -4,7 +4,7 @@ import { ChangeNotifier } from '../../../src/cluster/change-notifier.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
-test('a broker that the cluster has outgrown is told so, also if it had only just joined', () => {
+test('an exceeded feature level is reported even if it occurred before the listener was set', () => {
   const clock = new VirtualClock();
   const notices = new ChangeNotifier(clock);
   const told: string[] = [];

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { readPulse } from '../../../src/wire/documents/cluster-documents.ts';
 import { SimCluster, type SimMember } from '../../support/sim-cluster.ts';
 
-/** Owns what it is assigned as a broker does: acquires, serves, and lets go when it is wanted elsewhere. */
+/** Acts like a broker: acquires and serves its assigned shards, and releases them on request. */
 class Owner {
   readonly serving = new Map<number, number>();
   private readonly member: SimMember;
@@ -13,7 +13,7 @@ class Owner {
     member.react = {
       assignmentChanged: () => this.look(),
       wanted: (shard) => this.letGo(shard),
-      // The log would refuse it anything more.
+      // The log would fence this owner.
       claimChanged: (shard) => {
         if (member.cluster.claim(shard)?.broker !== member.id) this.letGo(shard);
       },
@@ -65,7 +65,7 @@ function servers(world: SimCluster, owners: readonly { member: SimMember; owner:
 }
 
 describe('acquiring a shard', () => {
-  test('that nobody serves is granted with the revision of the assignment', () => {
+  test('an unserved shard is granted with the revision of the assignment', () => {
     const world = new SimCluster({ shards: 2 });
     const [a] = world.join('a');
     let revision = 0;
@@ -76,7 +76,7 @@ describe('acquiring a shard', () => {
     expect(a!.told.filter((what) => what.startsWith('wanted'))).toEqual([]);
   });
 
-  test('that another broker serves is granted when that one has let go, and not before', () => {
+  test('a shard of another broker is granted only after that broker has released it', () => {
     const world = new SimCluster({ shards: 2 });
     const [a] = world.join('a');
     a!.cluster.serve(1, { revision: 1, counter: 1 });
@@ -92,7 +92,7 @@ describe('acquiring a shard', () => {
     expect(granted).toBe(true);
   });
 
-  test('that a broker serves of which nothing was heard yet waits until it is heard', () => {
+  test('a shard is not granted until every live broker has reported its claims', () => {
     const world = new SimCluster({ shards: 2 });
     const [a] = world.join('a');
     a!.cluster.serve(1, { revision: 1, counter: 1 });
@@ -108,7 +108,7 @@ describe('acquiring a shard', () => {
     expect(granted).toBe(false);
   });
 
-  test('that a dead broker served is granted when it is missed', () => {
+  test('a shard of a dead broker is granted when the failure is detected', () => {
     const world = new SimCluster({ shards: 2 });
     const [a, b] = world.join('a', 'b');
     b!.cluster.serve(1, { revision: 1, counter: 1 });
@@ -120,7 +120,7 @@ describe('acquiring a shard', () => {
     world.until(() => granted, 10);
   });
 
-  test('waits silently while the assignment names another, and stops when it is cancelled', () => {
+  test('an acquisition sends nothing while the shard is assigned elsewhere, and stops when it is cancelled', () => {
     const world = new SimCluster({ shards: 2 });
     const [a, b] = world.join('a', 'b');
     a!.cluster.serve(0, { revision: 1, counter: 1 });
@@ -142,7 +142,7 @@ describe('acquiring a shard', () => {
     second.cancel();
   });
 
-  test('asks again until it is heard, and is told again what was lost', () => {
+  test('a hand-over request is repeated until it arrives, and a lost release is announced again', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const world = new SimCluster({ seed, shards: 8 });
       world.bus.loss = 0.4;
@@ -152,12 +152,12 @@ describe('acquiring a shard', () => {
     }
   });
 
-  test('is refused to who was named once, but is not any more', () => {
+  test('a shard is not granted to a broker whose assignment has been revoked', () => {
     const world = new SimCluster({ shards: 2 });
     const [a, b] = world.join('a', 'b');
     a!.cluster.serve(1, { revision: 1, counter: 1 });
     world.clock.advance(10);
-    // b has not heard yet that the shard is a's again.
+    // b does not know yet that the shard is assigned to a again.
     world.store.watchDelayMs = () => 5000;
     a!.cluster.move(1, 'a', () => {});
     world.clock.advance(20);
@@ -171,7 +171,7 @@ describe('acquiring a shard', () => {
     expect(b!.cluster.assigned(1)?.broker).toBe('a');
   });
 
-  test('is granted soon if it was not heard that the other has let go', () => {
+  test('a shard is granted soon even if the heartbeat with its release was lost', () => {
     const world = new SimCluster({ shards: 2 });
     const [a] = world.join('a');
     a!.cluster.serve(1, { revision: 1, counter: 1 });
@@ -188,7 +188,7 @@ describe('acquiring a shard', () => {
     world.until(() => granted, 300);
   });
 
-  test('is told again when the broker is named anew', () => {
+  test('the owner is notified again when the shard is reassigned to the same broker', () => {
     const world = new SimCluster({ shards: 2 });
     const [a, b] = world.join('a', 'b');
     a!.cluster.serve(1, { revision: 1, counter: 1 });
@@ -201,7 +201,7 @@ describe('acquiring a shard', () => {
     expect(a!.told.filter((what) => what === 'wanted 1 by b')).toHaveLength(2);
   });
 
-  test('is believed by who knows only an older assignment', () => {
+  test('an owner with an outdated assignment accepts a hand-over request', () => {
     const world = new SimCluster({ shards: 2 });
     const [a] = world.join('a');
     a!.cluster.serve(1, { revision: 1, counter: 1 });
@@ -217,8 +217,8 @@ describe('acquiring a shard', () => {
   });
 });
 
-describe('brokers that own what they are assigned', () => {
-  test('hand shards over when one joins, drains or dies, and never serve one twice while all are heard', () => {
+describe('brokers that follow the assignment', () => {
+  test('shards are handed over on join, drain and crash, and never served twice without a partition', () => {
     for (let seed = 1; seed <= 10; seed++) {
       const world = new SimCluster({ seed, shards: 8 });
       const owners = [own(world, 'a')];
@@ -244,8 +244,8 @@ describe('brokers that own what they are assigned', () => {
   });
 });
 
-describe('brokers in trouble of every kind', () => {
-  test('agree in the end on who there is, who is to own what, and do', () => {
+describe('brokers under random faults', () => {
+  test('brokers eventually agree on members and assignment, and serve their shards', () => {
     for (const seed of [12, 33, 101, 102]) {
       const world = new SimCluster({ seed, shards: 10 });
       const { random, bus, store } = world;
@@ -297,7 +297,7 @@ describe('brokers in trouble of every kind', () => {
         member.connect(true);
         member.cluster.drain(false);
       }
-      // Who was thrown out again and again comes back after half a minute at the latest.
+      // A broker that was removed repeatedly registers again within 30 s.
       world.clock.advance(60_000);
       const staying = living.filter(({ member }) => !member.left);
       const ids = staying.map(({ member }) => member.id).sort();

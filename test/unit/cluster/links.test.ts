@@ -8,10 +8,10 @@ import { LinkHead, LinkKind } from '../../../src/wire/peer/link-frame.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
 
-/** What the network does to a message: how many times it arrives. */
+/** Decides how many times the network delivers a message. */
 type Fate = (head: LinkHead, message: Buffer) => number;
 
-/** Messages take a millisecond, and arrive in order, as often as their fate says. */
+/** An ordered network with a latency of 1 ms that can drop and duplicate messages. */
 class Network {
   fate: Fate = () => 1;
   readonly sent: { readonly kind: LinkKind; readonly role: string; readonly bytes: number }[] = [];
@@ -24,7 +24,7 @@ class Network {
     this.clock = clock;
   }
 
-  /** The bus as a process sees it, until that dies. */
+  /** A process's view of the bus, until the process dies. */
   bus(process: string): Bus {
     const isDead = (): boolean => this.dead.has(process);
     return {
@@ -53,7 +53,7 @@ class Network {
     };
   }
 
-  /** The process hears nothing any more, and says nothing. */
+  /** Kills the process: it no longer sends or receives. */
   kill(process: string): void {
     this.dead.add(process);
   }
@@ -67,10 +67,10 @@ class Network {
   }
 }
 
-/** One end as its user sees it: each operation is a number, followed by as much padding as it says. */
+/** The user of one end of a link. Each operation is a number, followed by length-prefixed padding. */
 class End implements LinkListener {
   link: Link | undefined;
-  /** What was received on each link, one after the other. */
+  /** What was received on each successive link. */
   readonly lives: number[][] = [];
   closes = 0;
   drains = 0;
@@ -100,7 +100,7 @@ class End implements LinkListener {
     this.closes++;
   }
 
-  /** Received on the present link, or on the last one. */
+  /** What was received on the current link, or on the last one. */
   get got(): number[] {
     return this.lives.at(-1)!;
   }
@@ -172,7 +172,7 @@ const numbers = (from: number, to: number): number[] =>
   Array.from({ length: to - from + 1 }, (_, index) => from + index);
 
 describe('a link', () => {
-  test('carries what both ends say, in order, a message for each turn', () => {
+  test('a link carries the operations of both ends in order, in one message per event-loop iteration', () => {
     const { clock, network, near, far } = pair();
     for (let value = 1; value <= 100; value++) near.edge.say(value);
     for (let value = 1; value <= 50; value++) far.owner.say(-value >>> 0);
@@ -183,7 +183,7 @@ describe('a link', () => {
     expect(network.count(LinkKind.data, 'owner')).toBe(1);
   });
 
-  test('sends at once what is too much for one message', () => {
+  test('a link flushes immediately when a message grows too large', () => {
     const { network, near, far, clock } = pair();
     for (let value = 1; value <= 10; value++) near.edge.say(value, 100_000);
     expect(network.count(LinkKind.data)).toBe(3);
@@ -193,7 +193,7 @@ describe('a link', () => {
     expect(Math.max(...network.sent.map(({ bytes }) => bytes))).toBeLessThan(4.5 * 1024 * 1024);
   });
 
-  test('is another in each direction', () => {
+  test('two brokers have a separate link for each role', () => {
     const { clock, near, far } = pair();
     far.links.want('near');
     clock.advance(5);
@@ -204,7 +204,7 @@ describe('a link', () => {
     expect(far.owner.got).toEqual([8]);
   });
 
-  test('works within one broker', () => {
+  test('a broker can open a link to itself', () => {
     const { clock, node } = world();
     const self = node('self');
     self.links.want('self');
@@ -215,7 +215,7 @@ describe('a link', () => {
     expect([self.owner.got, self.edge.got]).toEqual([[1], [2]]);
   });
 
-  test('that has nothing to say says so once a second, and an ack has nothing to add', () => {
+  test('an idle link is pinged once a second, and acks are not acknowledged', () => {
     const { clock, network, near, far } = pair();
     near.edge.say(1);
     clock.advance(60_000);
@@ -226,7 +226,7 @@ describe('a link', () => {
     expect(near.edge.closes + far.owner.closes).toBe(0);
   });
 
-  test('acknowledges with what it has to say anyway', () => {
+  test('acknowledgements are piggybacked on data', () => {
     const { clock, network, near, far } = pair();
     for (let value = 1; value <= 100; value++) {
       near.edge.say(value);
@@ -236,7 +236,7 @@ describe('a link', () => {
     expect(network.count(LinkKind.ack)).toBeLessThanOrEqual(2);
   });
 
-  test('takes a message that comes twice once', () => {
+  test('a duplicated message is received once', () => {
     const { clock, network, near, far } = pair();
     network.fate = () => 2;
     for (let value = 1; value <= 20; value++) {
@@ -248,7 +248,7 @@ describe('a link', () => {
     expect(near.edge.lives).toEqual([numbers(1, 20)]);
   });
 
-  test('is one even if all is said twice from the beginning', () => {
+  test('only one link opens even if every message is duplicated', () => {
     const { clock, network, node } = world();
     const near = node('near', 1);
     const far = node('far', 2);
@@ -261,7 +261,7 @@ describe('a link', () => {
     expect(far.owner.lives).toEqual([[1]]);
   });
 
-  test('takes nothing that was said on a former one', () => {
+  test('messages of an earlier link are ignored', () => {
     const { clock, network, near, far } = pair();
     const former: Buffer[] = [];
     network.fate = ({ kind }, message) => {
@@ -284,7 +284,7 @@ describe('a link', () => {
     expect(near.edge.lives).toEqual([[1], [2]]);
   });
 
-  test('says nothing any more once it is closed', () => {
+  test('a closed link sends nothing', () => {
     const { clock, network, far } = pair();
     const former = far.owner.link!;
     far.owner.say(1);
@@ -300,7 +300,7 @@ describe('a link', () => {
     expect(network.count(LinkKind.close)).toBe(1);
   });
 
-  test('does not ask for what is acknowledged in time', () => {
+  test('a link sends no ping for data that is acknowledged in time', () => {
     const { clock, network, near } = pair();
     for (let times = 0; times < 500; times++) {
       near.edge.say(times);
@@ -310,8 +310,8 @@ describe('a link', () => {
   });
 });
 
-describe('a link of which something was lost', () => {
-  test('closes at both ends before anything that comes after is received, and another is opened', () => {
+describe('a link with lost messages', () => {
+  test('a gap closes both ends before later data is received, and a new link opens', () => {
     const { clock, network, near, far } = pair();
     near.edge.say(1);
     clock.advance(5);
@@ -328,7 +328,7 @@ describe('a link of which something was lost', () => {
     expect(far.owner.lives).toEqual([[1], [4]]);
   });
 
-  test('finds out within a second also if it was the last', () => {
+  test('the loss of the last frame is detected within a second', () => {
     const { clock, network, near, far } = pair();
     network.fate = ({ kind }) => (kind === LinkKind.data ? 0 : 1);
     near.edge.say(1);
@@ -337,7 +337,7 @@ describe('a link of which something was lost', () => {
     expect(near.edge.lives).toHaveLength(2);
   });
 
-  test('finds out at once when the connection is back', () => {
+  test('a loss is detected immediately after a reconnect', () => {
     const { clock, network, near, far } = pair();
     network.fate = () => 0;
     near.edge.say(1);
@@ -348,7 +348,7 @@ describe('a link of which something was lost', () => {
     expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);
   });
 
-  test('closes when only one direction is left', () => {
+  test('a link closes when only one direction works', () => {
     const { clock, network, near, far } = pair();
     network.fate = ({ role }) => (role === 'edge' ? 0 : 1);
     for (let waited = 0; waited < 4000; waited += 20) {
@@ -359,7 +359,7 @@ describe('a link of which something was lost', () => {
     expect([near.edge.closes, far.owner.closes]).toEqual([1, 1]);
   });
 
-  test('closes within seconds when nothing comes through, and is opened when it does again', () => {
+  test('a link closes within seconds of a partition, and reopens after it', () => {
     const { clock, network, near, far } = pair();
     network.fate = () => 0;
     clock.advance(3_000);
@@ -374,7 +374,7 @@ describe('a link of which something was lost', () => {
     expect(far.owner.lives).toEqual([[], [1]]);
   });
 
-  test('is open at both ends or at none, once messages come through', () => {
+  test('a link is open at both ends or at neither once the network has recovered', () => {
     for (let seed = 1; seed <= 100; seed++) {
       const random = new SeededRandom(seed);
       const { clock, network, near, far } = pair();
@@ -399,7 +399,7 @@ describe('a link of which something was lost', () => {
     }
   });
 
-  test('was received from its beginning without a gap, as far as it was', () => {
+  test('the data received on a link is always a prefix of the data sent', () => {
     for (let seed = 1; seed <= 100; seed++) {
       const random = new SeededRandom(seed);
       const { clock, network, near, far } = pair();
@@ -423,7 +423,7 @@ describe('a link of which something was lost', () => {
 describe('credit', () => {
   const CREDIT = 1024 * 1024;
 
-  test('stops who sends more than is acknowledged, and lets them go on at the half', () => {
+  test('a sender is blocked when its credit is used up, and resumes when half of it is free', () => {
     const { clock, near, far } = pair(CREDIT);
     let sent = 0;
     while (near.edge.link!.ready) near.edge.say(++sent, 100_000);
@@ -436,7 +436,7 @@ describe('credit', () => {
     expect(far.owner.got).toEqual(numbers(1, sent));
   });
 
-  test('is given back before the acknowledgement would come by itself', () => {
+  test('a receiver acknowledges large amounts before the ack timer fires', () => {
     const { clock, near } = pair(2 * CREDIT);
     let sent = 0;
     while (near.edge.link!.ready) near.edge.say(++sent, 100_000);
@@ -444,7 +444,7 @@ describe('credit', () => {
     expect(near.edge.link!.ready).toBe(true);
   });
 
-  test('is whole again on another link', () => {
+  test('a new link starts with full credit', () => {
     const { clock, network, near } = pair(CREDIT);
     network.fate = ({ kind }) => (kind === LinkKind.data ? 0 : 1);
     while (near.edge.link!.ready) near.edge.say(1, 100_000);
@@ -454,8 +454,8 @@ describe('credit', () => {
   });
 });
 
-describe('a broker', () => {
-  test('that was restarted is noticed by its next word, or at the next ping', () => {
+describe('Links', () => {
+  test('a restarted broker is detected by its next message, or by the next ping', () => {
     const { clock, network, near, node } = pair();
     near.edge.say(1);
     clock.advance(5);
@@ -469,7 +469,7 @@ describe('a broker', () => {
     expect(again.owner.lives).toEqual([[3]]);
   });
 
-  test('that was restarted as an edge is served on its new link only', () => {
+  test('a restarted gateway broker is served on its new link only', () => {
     const { clock, network, far, node } = pair();
     network.kill('near 1');
     const again = node('near', 3);
@@ -483,7 +483,7 @@ describe('a broker', () => {
     expect(again.edge.got).toEqual([2]);
   });
 
-  test('that wants no link any more says so, and hears no more of it', () => {
+  test('disconnecting closes the link at the other end, and ends its events', () => {
     const { clock, near, far } = pair();
     near.edge.say(1);
     near.links.unwant('far');
@@ -493,7 +493,7 @@ describe('a broker', () => {
     expect(near.edge.link).toBeUndefined();
   });
 
-  test('that stops closes its links, and does nothing any more', () => {
+  test('a stopped broker closes its links, and does nothing more', () => {
     const { clock, near, far } = pair();
     far.links.stop();
     clock.advance(5);
@@ -503,7 +503,7 @@ describe('a broker', () => {
     expect([near.edge.closes, far.owner.closes]).toEqual([1, 0]);
   });
 
-  test('that closes a link gets another', () => {
+  test('a link that its user closes is replaced', () => {
     const { clock, near, far } = pair();
     far.owner.link!.close();
     expect(far.owner.closes).toBe(0);
@@ -512,7 +512,7 @@ describe('a broker', () => {
     expect(near.edge.lives).toHaveLength(2);
   });
 
-  test('that can do nothing with what it hears gets another link, less and less often', () => {
+  test('a link whose listener throws is replaced with exponential back-off', () => {
     const { clock, network, near, far } = pair();
     far.owner.troubled = true;
     for (let waited = 0; waited < 60_000; waited += 10) {
@@ -524,7 +524,7 @@ describe('a broker', () => {
     expect(network.count(LinkKind.open)).toBeLessThan(100);
   });
 
-  test('ignores what is no message of a link', () => {
+  test('malformed link messages are ignored', () => {
     const { clock, network, near, far } = pair();
     network.fate = (_head, message) => {
       message.fill(0xff, 0, 8);

@@ -10,11 +10,11 @@ import {
 } from '../../../src/wire/documents/cluster-documents.ts';
 import { SimCluster } from '../../support/sim-cluster.ts';
 
-/** The longest that a death may go unnoticed: silence, then up to two pulses' time. */
+/** The longest time to detect a crash: the timeout, plus up to two heartbeat intervals. */
 const NOTICED_MS = 1750 + 500;
 
-describe('being heard', () => {
-  test('goes on while pulses come back in time, and begins anew after a sleep, whatever comes back late', () => {
+describe('reachability', () => {
+  test('reachability lasts while own heartbeats return in time, and restarts after a suspension despite late ones', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a', 'b');
     const since = a!.cluster.heardSince();
@@ -22,7 +22,7 @@ describe('being heard', () => {
     world.clock.advance(20_000);
     expect(a!.cluster.heardSince()).toBe(since);
 
-    // What it said is under way for longer than it may be.
+    // Its heartbeats are delayed beyond the limit.
     const { delayMs } = world.bus;
     world.bus.delayMs = () => 3000;
     world.clock.advance(2500);
@@ -35,7 +35,7 @@ describe('being heard', () => {
     expect(a!.cluster.heardSince()).toBeLessThan(world.clock.now());
   });
 
-  test('goes on if the wall clock is set back', () => {
+  test('reachability lasts when the wall clock is set back', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a', 'b');
     a!.life.skewMs = -3_600_000;
@@ -43,7 +43,7 @@ describe('being heard', () => {
     expect(a!.cluster.heardSince()).toBeLessThan(a!.life.now());
   });
 
-  test('ends with the connection', () => {
+  test('reachability ends with the connection', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a', 'b');
     a!.bus.connect(false);
@@ -55,7 +55,7 @@ describe('being heard', () => {
 });
 
 describe('joining', () => {
-  test('of the first broker gives it every shard, which it knows when it has joined', () => {
+  test('the first broker is assigned every shard by the time it has joined', () => {
     const world = new SimCluster({ shards: 4 });
     const a = world.start('a');
     world.until(() => a.joined);
@@ -66,7 +66,7 @@ describe('joining', () => {
     expect(a.told).toEqual(['members', 'assignment']);
   });
 
-  test('of three, one after the other, ends with equal parts that all agree on', () => {
+  test('three brokers that join in sequence agree on equal shares', () => {
     const world = new SimCluster({ shards: 8 });
     const all = world.join('a', 'b', 'c');
     expect(Object.values(world.counts).sort()).toEqual([2, 3, 3]);
@@ -77,7 +77,7 @@ describe('joining', () => {
     }
   });
 
-  test('of many at once ends the same, whatever is late', () => {
+  test('many brokers that join at once agree on equal shares despite delays', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const world = new SimCluster({ seed, shards: 12 });
       world.store.delayMs = () => world.random.float() * 300;
@@ -90,7 +90,7 @@ describe('joining', () => {
     }
   });
 
-  test('waits for a store and a bus that are not there yet', () => {
+  test('joining waits for a store and a bus that are not available yet', () => {
     const world = new SimCluster();
     const a = world.start('a');
     a.connect(false);
@@ -103,14 +103,14 @@ describe('joining', () => {
     world.until(() => a.joined, 6000);
   });
 
-  test('is refused once the cluster has been raised above what the broker speaks, and not before', () => {
+  test('a broker is refused only once the feature level of the cluster exceeds its own', () => {
     const world = new SimCluster();
     const b = world.start('b', { level: 1 });
     world.until(() => b.joined);
     const a = world.start('a', { level: 2 });
     world.until(() => a.joined);
     world.clock.advance(2000);
-    // So a new broker writes nothing that the old one could not read.
+    // So a new broker writes no record that the old one could not read.
     expect([world.store.entries.get('level')?.value, a.cluster.level]).toEqual(['1', 1]);
     b.stop();
     world.until(() => a.cluster.level === 2);
@@ -120,7 +120,7 @@ describe('joining', () => {
     expect(old.joined).toBe(false);
   });
 
-  test('must end if the cluster was raised above what it speaks while it stood still', () => {
+  test('a broker must exit if the feature level was raised above its own while it was suspended', () => {
     const world = new SimCluster();
     const old = world.start('old', { level: 1 });
     world.until(() => old.joined);
@@ -133,13 +133,13 @@ describe('joining', () => {
     world.until(() => old.told.includes('outgrown'));
     expect(old.error).toMatchObject({ code: 'precondition', message: expect.stringContaining('level 2') });
     expect(newer.told).not.toContain('outgrown');
-    // It is there still, and gets nothing.
+    // It is still a member, but gets no shards.
     world.clock.advance(5000);
     expect(newer.sees).toContain('old');
     expect(world.counts).toEqual({ newer: world.shards });
   });
 
-  test('says that the store refuses it', () => {
+  test('joining fails if the store refuses the member document', () => {
     const world = new SimCluster();
     const a = world.start('a');
     a.store.refusal = new HubError('permission', 'not you');
@@ -148,7 +148,7 @@ describe('joining', () => {
     expect(a.joined).toBe(false);
   });
 
-  test('survives lost calls, lost answers, and a rival who rewrites what is to be changed', () => {
+  test('joining survives lost requests, lost responses and concurrent writers', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const world = new SimCluster({ seed });
       world.store.lostCalls = 0.2;
@@ -161,7 +161,7 @@ describe('joining', () => {
     }
   });
 
-  test('needs an id that can be part of a subject', () => {
+  test('a broker id must be valid as part of a subject', () => {
     const world = new SimCluster();
     expect(() => world.start('a b')).toThrow("the broker's id a b may have letters");
     expect(() => world.start('a.*')).toThrow(HubError);
@@ -169,8 +169,8 @@ describe('joining', () => {
   });
 });
 
-describe('a broker that dies', () => {
-  test('loses its claims and its place, and its shards go to the others', () => {
+describe('a broker that crashes or leaves', () => {
+  test('a crashed broker loses its claims and its membership, and its shards go to the others', () => {
     const world = new SimCluster({ shards: 6 });
     const [a, b, c] = world.join('a', 'b', 'c');
     const shard = world.owners.indexOf('c');
@@ -192,7 +192,7 @@ describe('a broker that dies', () => {
     expect(b!.sees).toEqual(['a', 'b']);
   });
 
-  test('is replaced as proposer by the one that has lived longest then', () => {
+  test('a crashed coordinator is replaced by the oldest remaining broker', () => {
     const world = new SimCluster({ shards: 6 });
     const [a, b, c] = world.join('a', 'b', 'c');
     a!.kill();
@@ -202,7 +202,7 @@ describe('a broker that dies', () => {
     expect(c!.sees).toEqual(['c']);
   });
 
-  test('together with all others leaves documents that the next ones clear away', () => {
+  test('after all brokers have crashed, their successors remove their documents', () => {
     const world = new SimCluster({ shards: 4 });
     for (const member of world.join('a', 'b')) member.kill();
     const next = world.start('c');
@@ -212,7 +212,7 @@ describe('a broker that dies', () => {
     expect([...world.store.entries.keys()].sort()).toEqual(['assignment', 'level', 'member.c']);
   });
 
-  test('and says farewell is not waited for', () => {
+  test('a broker that announces its leave is not waited for', () => {
     const world = new SimCluster({ shards: 4 });
     const [a, b] = world.join('a', 'b');
     b!.cluster.serve(3, { revision: 1, counter: 1 });
@@ -226,7 +226,7 @@ describe('a broker that dies', () => {
     expect(a!.sees).toEqual(['a']);
   });
 
-  test('leaves in bounded time if the store does not answer, and is removed by others', () => {
+  test('a broker leaves in bounded time if the store does not respond, and the others remove it', () => {
     const world = new SimCluster({ shards: 4 });
     const [, b] = world.join('a', 'b');
     b!.store.connect(false);
@@ -235,7 +235,7 @@ describe('a broker that dies', () => {
     world.until(() => !world.store.entries.has('member.b') && world.counts.a === 4, 1000);
   });
 
-  test('that stops before it has joined says so', () => {
+  test('stopping before the join has completed fails the join', () => {
     const world = new SimCluster();
     const a = world.start('a');
     a.stop();
@@ -246,8 +246,8 @@ describe('a broker that dies', () => {
   });
 });
 
-describe('a broker that sleeps', () => {
-  test('is given up by the others, judges nobody when it wakes up, and comes back', () => {
+describe('a suspended broker', () => {
+  test('a suspended broker is declared dead, declares no other dead when it resumes, and rejoins', () => {
     const world = new SimCluster({ shards: 6 });
     const [a, b, c] = world.join('a', 'b', 'c');
     a!.life.pause();
@@ -261,13 +261,13 @@ describe('a broker that sleeps', () => {
     expect(a!.sees).toEqual(['a', 'b', 'c']);
     world.until(() => world.counts.a === 2 && world.counts.b === 2, 1000);
     world.clock.advance(10_000);
-    // It went back to work once: nobody was thrown out meanwhile.
+    // It resumed only once: no broker was removed meanwhile.
     expect(b!.told.filter((what) => what === 'assignment').length).toBe(assignments + 1);
     expect(c!.sees).toEqual(['a', 'b', 'c']);
     expect(readMember(world.store.entries.get('member.a')!.value).id).toBe('a');
   });
 
-  test('for less than a second is not missed, and misses nobody', () => {
+  test('a suspension of less than a second causes no failure detection on either side', () => {
     const world = new SimCluster();
     const all = world.join('a', 'b', 'c');
     for (const member of all) {
@@ -281,15 +281,15 @@ describe('a broker that sleeps', () => {
   });
 });
 
-describe('a broker that is cut off', () => {
-  test('from everything judges nobody, and allows everybody a full time again', () => {
+describe('a partitioned broker', () => {
+  test('an isolated broker declares no other dead, and restarts their timeouts when it reconnects', () => {
     const world = new SimCluster({ shards: 6 });
     const [a, b] = world.join('a', 'b', 'c');
     a!.connect(false);
     world.clock.advance(20_000);
     expect(a!.sees).toEqual(['a', 'b', 'c']);
     expect(b!.sees).toEqual(['b', 'c']);
-    // It hears itself, and nobody else is heard for a while.
+    // It receives its own heartbeats, but no others for a while.
     world.bus.isolate('a');
     a!.connect(true);
     world.clock.advance(1500);
@@ -300,7 +300,7 @@ describe('a broker that is cut off', () => {
     expect(world.counts).toEqual({ a: 2, b: 2, c: 2 });
   });
 
-  test('from the bus only keeps its shards until the others take them', () => {
+  test('a broker without the bus keeps its shards until the others take them', () => {
     const world = new SimCluster({ shards: 4 });
     const [a, b] = world.join('a', 'b');
     b!.bus.connect(false);
@@ -312,7 +312,7 @@ describe('a broker that is cut off', () => {
     world.until(() => world.counts.b === 2, 60_000);
   });
 
-  test('from the others, but not from the store, is left out, and does not keep the store busy', () => {
+  test('a broker that reaches only the store is excluded, and does not keep the store busy', () => {
     const world = new SimCluster({ shards: 4 });
     const [a, b, c] = world.join('a', 'b', 'c');
     c!.stop();
@@ -332,7 +332,7 @@ describe('a broker that is cut off', () => {
 });
 
 describe('the layout', () => {
-  test('is written again if somebody removes it, so that it outlives the brokers that know it', () => {
+  test('a removed layout is written again, so that it outlives the brokers that have cached it', () => {
     const world = new SimCluster({ shards: 4 });
     const pools = [
       { name: 'default', first: 0, shards: 4 },
@@ -350,7 +350,7 @@ describe('the layout', () => {
     expect(c!.cluster.layout()).toEqual({ pools, rules: { ...rules, version: 1 } });
   });
 
-  test('is written again if the store has lost its latest change, and can be changed', () => {
+  test('a layout whose latest change the store has lost is written again, and can be changed', () => {
     const world = new SimCluster({ shards: 4 });
     const [a, b] = world.join('a', 'b');
     const change = (version: number, agents: string): void => {
@@ -375,7 +375,7 @@ describe('the layout', () => {
 });
 
 describe('the document of a broker', () => {
-  test('comes back if somebody removes it', () => {
+  test('a removed member document is restored', () => {
     const world = new SimCluster({ shards: 4 });
     const [a, b] = world.join('a', 'b');
     world.store.write('member.b', undefined);
@@ -387,7 +387,7 @@ describe('the document of a broker', () => {
     ]);
   });
 
-  test('comes back if somebody removes it before the broker has seen it', () => {
+  test('a member document is restored even if it was removed before the watch reported it', () => {
     const world = new SimCluster({ shards: 4 });
     world.join('a');
     world.store.watchDelayMs = () => 1000;
@@ -402,8 +402,8 @@ describe('the document of a broker', () => {
   });
 });
 
-describe('a pulse', () => {
-  test('that is older than the last one heard is ignored', () => {
+describe('heartbeats', () => {
+  test('a heartbeat that is older than the last one received is ignored', () => {
     const world = new SimCluster({ shards: 2 });
     const [a, b] = world.join('a', 'b');
     const heard: Buffer[] = [];
@@ -419,7 +419,7 @@ describe('a pulse', () => {
     expect(a!.cluster.claim(1)).toBeUndefined();
   });
 
-  test('that is none is ignored', () => {
+  test('a malformed heartbeat is ignored', () => {
     const world = new SimCluster({ shards: 2 });
     const [a] = world.join('a');
     for (const text of ['', 'null', '{}', '{"id":"b"}', '{"id":"b","n":1,"claims":[[0]]}']) {
@@ -431,7 +431,7 @@ describe('a pulse', () => {
     expect(a!.cluster.isLive('b')).toBe(false);
   });
 
-  test('goes out at once when claims change, once for all that change in a turn', () => {
+  test('changed claims are announced immediately, in one heartbeat per event-loop iteration', () => {
     const world = new SimCluster({ shards: 8 });
     const [a, b] = world.join('a', 'b');
     let pulses = 0;
@@ -445,7 +445,7 @@ describe('a pulse', () => {
     for (let shard = 0; shard < 8; shard++) expect(a!.cluster.claim(shard)?.broker).toBe('b');
   });
 
-  test('of the highest epoch counts where two brokers serve a shard', () => {
+  test('the claim with the highest epoch wins when two brokers serve a shard', () => {
     const world = new SimCluster({ shards: 2 });
     const [a, b] = world.join('a', 'b');
     a!.cluster.serve(0, { revision: 5, counter: 1 });
@@ -458,12 +458,12 @@ describe('a pulse', () => {
   });
 });
 
-describe('two brokers that both propose', () => {
-  test('end with one assignment', () => {
+describe('two coordinators', () => {
+  test('two concurrent coordinators converge on one assignment', () => {
     for (let seed = 1; seed <= 5; seed++) {
       const world = new SimCluster({ seed, shards: 9 });
       world.join('a', 'b', 'c');
-      // a does not hear c, which does not hear a: both think that c, or a, is dead.
+      // a and c are partitioned from each other, so each believes that the other is dead.
       world.bus.cut('a', 'c');
       world.store.delayMs = () => world.random.float() * 50;
       world.clock.advance(20_000);
@@ -480,7 +480,7 @@ describe('two brokers that both propose', () => {
 });
 
 describe('the assignment', () => {
-  test('is made anew if somebody has removed or spoilt it', () => {
+  test('a removed or corrupted assignment is recreated', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a', 'b');
     for (const spoilt of [undefined, 'rubbish', '{"owners":7}', writeAssignment(UNASSIGNED)]) {
@@ -492,7 +492,7 @@ describe('the assignment', () => {
     expect(a!.cluster.assigned(0)?.revision).toBe(world.store.entries.get('assignment')!.revision);
   });
 
-  test('of a store that has lost its end is taken for what it is', () => {
+  test('an older assignment is adopted after the store has lost its tail', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a');
     const kept = world.store.keep();
@@ -509,7 +509,7 @@ describe('the assignment', () => {
     expect(world.counts).toEqual({ a: 2, c: 2 });
   });
 
-  test('does not go back to what a slow watch has not got beyond', () => {
+  test('a lagging watch does not roll the assignment back', () => {
     const world = new SimCluster({ shards: 2 });
     const [, b] = world.join('a', 'b');
     world.store.watchDelayMs = () => 1000;
@@ -520,7 +520,7 @@ describe('the assignment', () => {
     expect(owners).toEqual(['b', 'a']);
   });
 
-  test('that has become older is found by who reads it', () => {
+  test('a read detects that the stored assignment was rolled back', () => {
     const world = new SimCluster({ shards: 2 });
     const [a] = world.join('a');
     const kept = world.store.keep();
@@ -537,14 +537,14 @@ describe('the assignment', () => {
   });
 });
 
-describe('a read that is answered by who was the leader before', () => {
-  test('changes nothing, and the next one counts', () => {
+describe('a stale read from a former leader', () => {
+  test('a stale read changes nothing, and the next read is used', () => {
     const world = new SimCluster({ shards: 2 });
     const [a, b] = world.join('a', 'b');
     a!.cluster.move(0, 'b', () => {});
     world.clock.advance(1000);
     world.store.staleReads = 1;
-    // Both write, and who is second reads what was there before.
+    // Both write, and the second one reads the previous value.
     a!.cluster.move(0, 'a', () => {});
     b!.cluster.move(1, 'a', () => {});
     world.clock.advance(1000);
@@ -558,7 +558,7 @@ describe('a read that is answered by who was the leader before', () => {
 });
 
 describe('draining', () => {
-  test('takes all shards from the broker, and gives some back when it ends', () => {
+  test('a drain takes all shards from a broker, and cancelling it returns some', () => {
     const world = new SimCluster({ shards: 4 });
     const [a, b] = world.join('a', 'b');
     b!.cluster.drain(true);
@@ -569,7 +569,7 @@ describe('draining', () => {
     world.until(() => world.counts.b === 2, 100);
   });
 
-  test('of all leaves the shards where they are', () => {
+  test('shards stay where they are if all brokers drain', () => {
     const world = new SimCluster({ shards: 4 });
     const all = world.join('a', 'b');
     for (const { cluster } of all) {
@@ -579,7 +579,7 @@ describe('draining', () => {
     expect(world.counts).toEqual({ b: 4 });
   });
 
-  test('before it has joined gives it nothing', () => {
+  test('a broker that drains before it has joined gets no shards', () => {
     const world = new SimCluster({ shards: 4 });
     world.join('a');
     const b = world.start('b');

@@ -3,7 +3,7 @@ import type { ErrorCode } from '../../../src/std/errors.ts';
 import type { SimMember } from '../../support/sim-cluster.ts';
 import { SimCluster } from '../../support/sim-cluster.ts';
 
-/** Moves, and answers how it ended. */
+/** Moves a shard, and returns the outcome. */
 function move(
   world: SimCluster,
   member: SimMember,
@@ -18,7 +18,7 @@ function move(
 }
 
 describe('moving a shard by hand', () => {
-  test('gives it to that broker, keeps it there, and evens out the rest', () => {
+  test('a move pins the shard to the broker, and rebalances the others', () => {
     const world = new SimCluster({ shards: 8 });
     const [a, b] = world.join('a', 'b');
     expect(move(world, b!, 0, 'b')).toBe('done');
@@ -29,7 +29,7 @@ describe('moving a shard by hand', () => {
     expect(world.owners[0]).toBe('b');
   });
 
-  test('holds while the broker is there and does not drain', () => {
+  test('a pin applies while its broker is live and not draining', () => {
     const world = new SimCluster({ shards: 4 });
     const [a, b] = world.join('a', 'b');
     move(world, a!, 0, 'b');
@@ -45,7 +45,7 @@ describe('moving a shard by hand', () => {
     expect(a!.cluster.pinned(0)).toBeUndefined();
   });
 
-  test('ends with unpin, which moves nothing by itself', () => {
+  test('unpin removes the pin without moving the shard', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a', 'b');
     move(world, a!, 0, 'b');
@@ -58,7 +58,7 @@ describe('moving a shard by hand', () => {
     expect(world.owners).toEqual(owners);
   });
 
-  test('is refused if there is no such shard or broker, or the broker drains', () => {
+  test('a move is refused for an unknown shard, an unknown broker or a draining broker', () => {
     const world = new SimCluster({ shards: 4 });
     const [a, b] = world.join('a', 'b');
     b!.cluster.drain(true);
@@ -69,14 +69,14 @@ describe('moving a shard by hand', () => {
     expect(move(world, a!, 0, 'b')).toBe('precondition');
   });
 
-  test('says so if the store does not answer', () => {
+  test('a move fails if the store does not respond', () => {
     const world = new SimCluster({ shards: 4 });
     const [a] = world.join('a', 'b');
     a!.store.connect(false);
     expect(move(world, a!, 0, 'b')).toBe('unavailable');
   });
 
-  test('by several brokers at once gives each what it wants', () => {
+  test('concurrent moves by several brokers all take effect', () => {
     for (let seed = 1; seed <= 10; seed++) {
       const world = new SimCluster({ seed, shards: 8 });
       const all = world.join('a', 'b', 'c');

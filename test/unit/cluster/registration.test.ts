@@ -5,7 +5,7 @@ import { VirtualClock } from '../../support/clock.ts';
 import { SeededRandom } from '../../support/random.ts';
 import { SimStore } from '../../support/sim-store.ts';
 
-/** A registration that no watch tells anything. */
+/** A registration without a watch. */
 function register(): { clock: VirtualClock; store: SimStore; registration: Registration } {
   const clock = new VirtualClock();
   const random = new SeededRandom(1);
@@ -23,7 +23,7 @@ function register(): { clock: VirtualClock; store: SimStore; registration: Regis
 }
 
 describe('a registration', () => {
-  test('of which no answer came is found in the store, and not written again', () => {
+  test('a write whose response was lost is found in the store, and not repeated', () => {
     const { clock, store, registration } = register();
     store.lostAnswers = 1;
     registration.want('one');
@@ -35,7 +35,7 @@ describe('a registration', () => {
     expect(store.writes).toBe(1);
   });
 
-  test('writes what is wanted last, over what somebody else has written', () => {
+  test('the latest document overwrites that of another writer', () => {
     const { clock, store, registration } = register();
     store.write('member.a', 'foreign');
     registration.want('one');
@@ -44,7 +44,7 @@ describe('a registration', () => {
     expect(store.entries.get('member.a')?.value).toBe('two');
   });
 
-  test('is removed in the end, whatever was under way', () => {
+  test('leaving removes the document even if a write was in flight', () => {
     const { clock, store, registration } = register();
     let left = false;
     registration.want('one');

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { ByteSemaphore } from '../../../src/log/byte-semaphore.ts';
 
-test('an allowance lets in who fits: little ones never wait for big ones, and nobody takes more than there is', async () => {
+test('a byte semaphore never exceeds its capacity, and lets small requests overtake large ones', async () => {
   const allowance = new ByteSemaphore(10);
   const within: string[] = [];
   const enter = async (name: string, bytes: number): Promise<() => void> => {

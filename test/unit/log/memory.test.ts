@@ -4,7 +4,7 @@ import { VirtualClock } from '../../support/clock.ts';
 import { owner, Recorder, tasks } from '../../support/log-reader.ts';
 
 describe('MemoryLog', () => {
-  test('does everything when the clock says so, and nothing before', () => {
+  test('a memory log acts only when the clock runs', () => {
     const clock = new VirtualClock();
     const log = new MemoryLog({ clock, shards: 1 });
     const recorder = new Recorder();
@@ -20,7 +20,7 @@ describe('MemoryLog', () => {
     expect(clock.pending).toBe(0);
   });
 
-  test('does the same for the same calls', () => {
+  test('a memory log is deterministic', () => {
     const run = (): string[] => {
       const clock = new VirtualClock();
       const log = new MemoryLog({ clock, shards: 2 });
@@ -43,7 +43,7 @@ describe('MemoryLog', () => {
     expect(run().length).toBeGreaterThan(100);
   });
 
-  test('lets the loop live while it gives a long log', () => {
+  test('replaying a long log yields to the event loop', () => {
     const clock = new VirtualClock();
     const log = new MemoryLog({ clock, shards: 1 });
     for (let i = 0; i < 1000; i++) log.append(0, tasks('x'), () => {});

@@ -9,10 +9,10 @@ import { until } from '../../support/inbox.ts';
 
 const INFO = 'INFO {"version":"2.12.0","proto":1,"headers":true,"max_payload":1048576}\r\n';
 
-describe('servers that name each other', () => {
+describe('servers that advertise each other', () => {
   const servers: Server[] = [];
   const addresses: string[] = [];
-  /** Who has connected, by the index of the server. */
+  /** The clients that have connected, by the index of the server. */
   const seen: Socket[][] = [];
   let answer: string;
 
@@ -39,12 +39,12 @@ describe('servers that name each other', () => {
   const connect = (): Promise<NatsConnection> =>
     connectNats({ servers: [addresses[0]!], prefix: 't', logger: silent }, 'test', 'bus');
 
-  test('and refuse the broker are not tried for ever: it says so', async () => {
+  test('a refusal by all servers is reported instead of being retried forever', async () => {
     answer = "-ERR 'Authorization Violation'\r\n";
     await expect(connect()).rejects.toMatchObject({ code: 'unauthenticated' });
   });
 
-  test('take the place of one that is gone, though the broker was not told of them', async () => {
+  test('an advertised server replaces a configured one that is gone', async () => {
     answer = 'PONG\r\n';
     const nats = await connect();
     servers[0]!.close();
@@ -55,9 +55,9 @@ describe('servers that name each other', () => {
 });
 
 describe('a connection to NATS', () => {
-  /** All connections that the server ever had. */
+  /** All connections that the server has accepted. */
   const connections: Socket[] = [];
-  /** What was logged as failed. */
+  /** The logged errors. */
   const failures: string[] = [];
   let hangs = false;
   let server: Server;
@@ -94,14 +94,14 @@ describe('a connection to NATS', () => {
     await new Promise((resolve) => server.close(resolve));
   });
 
-  test('is made again though the clock was set back', async () => {
+  test('the client reconnects after the clock was set back', async () => {
     const now = Date.now;
     jest.spyOn(Date, 'now').mockImplementation(() => now() - 3_600_000);
     connections[0]!.destroy();
     await until(() => connections.length === 2);
   });
 
-  test('goes on with the next message though what a subscription did with one has failed', async () => {
+  test('the client keeps reading after a subscription callback has thrown', async () => {
     const heard: string[] = [];
     nats.subscribe('s', {
       callback: (_, message) => {
@@ -117,7 +117,7 @@ describe('a connection to NATS', () => {
     expect(connections).toHaveLength(1);
   });
 
-  test('says what its server complains about, and once only', async () => {
+  test('a protocol error from the server is logged once', async () => {
     const complaint = "-ERR 'maximum subscriptions exceeded'\r\n";
     connections[0]!.write(`${complaint}${complaint}PING\r\n`);
     await until(() => failures.length > 0);
@@ -125,7 +125,7 @@ describe('a connection to NATS', () => {
     expect(failures).toEqual(["'maximum subscriptions exceeded'"]);
   });
 
-  test('does not end with an earlier attempt that the server answers late', async () => {
+  test('a late response to an earlier attempt does not end the current connection', async () => {
     const states: string[] = [];
     void watchConnection(nats, {
       lost: () => states.push('lost'),

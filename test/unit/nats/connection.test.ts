@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { connectNats } from '../../../src/nats/connection.ts';
 import { silent } from '../../../src/std/logger.ts';
 
-test('servers that can not be reached are named without the password in their address', async () => {
+test('the error for unreachable servers hides the password in their address', async () => {
   const access = { servers: ['nats://joe:secret@127.0.0.1:1'], prefix: 'agenthub', logger: silent };
   await expect(connectNats(access, 'test', 'bus')).rejects.toMatchObject({
     code: 'unavailable',

@@ -11,23 +11,23 @@ describe('back-off', () => {
     [6, 3200],
     [7, 5000],
     [5000, 5000],
-  ])('after attempt %d waits at most %d ms', (attempt, longest) => {
+  ])('the wait after attempt %d is at most %d ms', (attempt, longest) => {
     expect(backoff(attempt, { initialMs: 100, maxMs: 5000 }, 0)).toBe(longest);
   });
 
-  test('grows by the factor', () => {
+  test('the wait grows by the factor', () => {
     expect(backoff(3, { initialMs: 10, maxMs: 1000, factor: 3 }, 0)).toBe(90);
   });
 
-  test('leaves half of the wait to chance', () => {
+  test('jitter removes up to half of the wait', () => {
     expect(backoff(1, { initialMs: 100, maxMs: 1000 }, 0.5)).toBe(75);
   });
 
-  test('without an initial wait never waits', () => {
+  test('an initial wait of 0 disables the back-off', () => {
     expect(backoff(10_000, { initialMs: 0, maxMs: 1000 }, 0)).toBe(0);
   });
 
-  test('is never negative, never above the maximum, and never shrinks for the same chance', () => {
+  test('the wait is never negative, never above the maximum, and never shrinks for the same jitter', () => {
     const options = fc.record({
       initialMs: fc.nat(10_000),
       maxMs: fc.nat(1_000_000),

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { closest } from '../../../src/std/did-you-mean.ts';
 
-describe('the closest word', () => {
+describe('closest', () => {
   const words = ['grpc.port', 'grpc.host', 'data.dir', 'data.sync'];
 
   test.each([
@@ -12,7 +12,7 @@ describe('the closest word', () => {
     ['ghost', undefined],
     ['', undefined],
     ['x'.repeat(10_000), undefined],
-  ])('of %j is %j', (word, expected) => {
+  ])('the suggestion for %j is %j', (word, expected) => {
     expect(closest(word, words)).toBe(expected);
   });
 });

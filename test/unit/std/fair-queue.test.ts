@@ -4,7 +4,7 @@ import { VirtualClock } from '../../support/clock.ts';
 
 const KIB = 1024;
 
-/** Parties that ask for more than can be done, and what is done of it. */
+/** Overloads a queue from several flows, and records what it serves. */
 class Bench {
   readonly clock = new VirtualClock();
   divided = true;
@@ -26,7 +26,7 @@ class Bench {
     for (let asked = 0; asked < count; asked++) this.fair.run(party, bytes, () => this.done.push(name));
   }
 
-  /** How often each was served among the first so many. */
+  /** How often each flow was served among the first actions. */
   counts(among = this.done.length): Record<string, number> {
     const counts: Record<string, number> = {};
     for (const name of this.done.slice(0, among)) counts[name] = (counts[name] ?? 0) + 1;
@@ -34,8 +34,8 @@ class Bench {
   }
 }
 
-describe('shares', () => {
-  test('nobody waits while there is one party', () => {
+describe('FairQueue', () => {
+  test('actions run immediately while there is only one flow', () => {
     const bench = new Bench();
     bench.divided = false;
     bench.party('only');
@@ -43,7 +43,7 @@ describe('shares', () => {
     expect(bench.done).toHaveLength(3);
   });
 
-  test('who asks for a hundred times as much gets no more than its half', () => {
+  test('a flow with a hundred times the demand of another gets no more than half', () => {
     const bench = new Bench();
     bench.party('greedy');
     bench.party('modest');
@@ -57,7 +57,7 @@ describe('shares', () => {
     expect(Math.abs(greedy - modest)).toBeLessThanOrEqual(64);
   });
 
-  test('follow weights', () => {
+  test('shares are proportional to weights', () => {
     const bench = new Bench();
     bench.party('three', 3);
     bench.party('one', 1);
@@ -69,7 +69,7 @@ describe('shares', () => {
     expect(three / one).toBeLessThan(3.2);
   });
 
-  test('are of bytes: who sends large things gets fewer of them done', () => {
+  test('shares are measured in bytes, so a flow with large actions runs fewer of them', () => {
     const bench = new Bench();
     bench.party('large');
     bench.party('small');
@@ -82,7 +82,7 @@ describe('shares', () => {
     expect(ratio).toBeLessThan(1.1);
   });
 
-  test('that one does not need are for the others: everything is done in the end, and as soon', () => {
+  test('unused shares go to the other flows without delay', () => {
     const bench = new Bench();
     bench.party('a');
     bench.party('b');
@@ -92,7 +92,7 @@ describe('shares', () => {
     expect(bench.counts()).toEqual({ a: 10, b: 5000 });
   });
 
-  test('something larger than a share is done, too', () => {
+  test('an action that is larger than the quantum is served', () => {
     const bench = new Bench();
     bench.party('huge');
     bench.party('b');
@@ -103,7 +103,7 @@ describe('shares', () => {
   });
 });
 
-test('what one party asks for is done in the order of asking', () => {
+test('the actions of one flow keep their order', () => {
   const bench = new Bench();
   const party = { weight: 1 };
   const seen: number[] = [];
@@ -114,7 +114,7 @@ test('what one party asks for is done in the order of asking', () => {
   expect(seen).toEqual(Array.from({ length: 1001 }, (_, number) => number));
 });
 
-test('nothing is done while the log takes no more, and all of it afterwards', () => {
+test('no action runs during congestion, and all run afterwards', () => {
   const bench = new Bench();
   bench.party('a');
   bench.congested = true;

@@ -42,16 +42,16 @@ describe('a glob', () => {
     expect(new Glob(pattern).matches(text)).toBe(false);
   });
 
-  test('without * and ? is literal', () => {
+  test('a pattern without * and ? is literal', () => {
     expect(new Glob('a.b').literal).toBe(true);
     expect(new Glob('a*').literal).toBe(false);
     expect(new Glob('a?').literal).toBe(false);
   });
 
-  test('means what the regular expression means that it stands for', () => {
+  test('a glob matches the same texts as its equivalent regular expression', () => {
     const parts = fc.constantFrom('a', 'b', 'ab', '🤖', '*', '?', '.');
     const patterns = fc.array(parts, { maxLength: 80, size: 'max' }).map((symbols) => symbols.join(''));
-    // Readings of a pattern that come close to its texts find more than random ones.
+    // Texts derived from the pattern find more bugs than random ones.
     const cases = patterns.chain((pattern) =>
       fc.record({
         pattern: fc.constant(pattern),
@@ -71,7 +71,7 @@ describe('a glob', () => {
     );
   });
 
-  test('that would take a backtracking matcher for ever is done at once', () => {
+  test('a pattern that is exponential for a backtracking matcher is matched', () => {
     const pattern = '*a?'.repeat(80) + 'b';
     expect(new Glob(pattern).matches('a'.repeat(100_000))).toBe(false);
     expect(new Glob(pattern).matches('a'.repeat(100_000) + 'b')).toBe(true);

@@ -20,7 +20,7 @@ test.each([
   ['nats://j%3Aoe:%40%2F%2C%25%20%C3%A4+#?@h:1', { user: 'j:oe', password: '@/,% ä+#?' }],
   ['nats://joe:@h:1', { user: 'joe', password: '' }],
   ['tls://s3%2Fcret@h:1', { token: 's3/cret' }],
-])('the NATS URL %s has the credentials %j, which withoutLogin hides', (url, login) => {
+])('the NATS URL %s has the credentials %j, which redactUrl hides', (url, login) => {
   expect(parseNatsUrls([url])).toMatchObject({ addresses: ['h:1'], logins: [login] });
   expect(redactUrl(url)).toMatch(/^(\w+:\/\/)?\(hidden\)@h:1$/);
 });

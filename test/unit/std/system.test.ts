@@ -3,20 +3,20 @@ import { systemClock, systemRandom } from '../../../src/std/system.ts';
 
 const WEEKS_MS = 5 * 7 * 24 * 60 * 60 * 1000;
 
-describe("the machine's clock", () => {
-  test('is the wall clock', () => {
+describe('systemClock', () => {
+  test('now() is the wall-clock time', () => {
     const before = Date.now();
     const now = systemClock.now();
     expect(now).toBeGreaterThan(before - 10);
     expect(now).toBeLessThan(Date.now() + 10);
   });
 
-  test('resolves less than a millisecond', () => {
+  test('now() has sub-millisecond resolution', () => {
     const fractions = Array.from({ length: 1000 }, () => systemClock.now() % 1);
     expect(new Set(fractions).size).toBeGreaterThan(10);
   });
 
-  test.each([0, 1, 3.5, 20])('never calls before %d ms have passed', async (ms) => {
+  test.each([0, 1, 3.5, 20])('a timer never fires before %d ms have passed', async (ms) => {
     const started = performance.now();
     const called = await new Promise<number>((resolve) => {
       systemClock.after(ms, () => resolve(performance.now()));
@@ -24,7 +24,7 @@ describe("the machine's clock", () => {
     expect(called - started).toBeGreaterThanOrEqual(ms);
   });
 
-  test('does not call what was cancelled, nor mind a second cancel', async () => {
+  test('a cancelled timer does not fire, and can be cancelled again', async () => {
     const calls: string[] = [];
     const timer = systemClock.after(1, () => calls.push('cancelled'));
     timer.cancel();
@@ -33,7 +33,7 @@ describe("the machine's clock", () => {
     expect(calls).toEqual([]);
   });
 
-  test('waits for weeks instead of calling at once', async () => {
+  test('a timer of several weeks does not fire immediately', async () => {
     const calls: string[] = [];
     const timer = systemClock.after(WEEKS_MS, () => calls.push('too early'));
     await new Promise<void>((resolve) => systemClock.after(5, resolve));
@@ -41,7 +41,7 @@ describe("the machine's clock", () => {
     expect(calls).toEqual([]);
   });
 
-  test('calls soon, but not at once and only once', async () => {
+  test('soon() calls once, asynchronously', async () => {
     let calls = 0;
     const called = new Promise<void>((resolve) => {
       systemClock.soon(() => {
@@ -56,20 +56,20 @@ describe("the machine's clock", () => {
   });
 });
 
-describe("the machine's randomness", () => {
-  test('gives numbers in [0, 1) from all parts of it', () => {
+describe('systemRandom', () => {
+  test('float() covers the whole range [0, 1)', () => {
     const numbers = Array.from({ length: 5000 }, () => systemRandom.float());
     expect(numbers.every((number) => number >= 0 && number < 1)).toBe(true);
     expect(new Set(numbers.map((number) => Math.floor(number * 16))).size).toBe(16);
   });
 
-  test('gives unsigned 32-bit integers, practically all different', () => {
+  test('uint32() returns unsigned 32-bit integers that are almost all distinct', () => {
     const numbers = Array.from({ length: 5000 }, () => systemRandom.uint32());
     expect(numbers.every((number) => number === number >>> 0)).toBe(true);
     expect(new Set(numbers).size).toBeGreaterThan(4990);
   });
 
-  test('gives tokens of the asked length, all different', () => {
+  test('token() returns distinct tokens of the requested length', () => {
     const tokens = Array.from({ length: 100 }, () => systemRandom.token(16));
     expect(tokens.every((token) => /^[0-9a-f]{32}$/.test(token))).toBe(true);
     expect(new Set(tokens).size).toBe(100);

@@ -22,14 +22,14 @@ interface Sent {
 class ShardModel {
   /** Acknowledged records by sequence. */
   acked = new Map<number, Sent>();
-  /** Sent, and not answered. */
+  /** Appends without an outcome. */
   open = new Set<Sent>();
-  /** The highest truncation that was asked for. */
+  /** The highest requested truncation point. */
   before = 1;
   recorder = new Recorder();
 }
 
-/** One life after the other of a log, on a disk that outlives them. */
+/** Successive processes of a log on one disk. */
 class World {
   readonly random: SeededRandom;
   readonly clock: VirtualClock;
@@ -110,7 +110,7 @@ class World {
     });
   }
 
-  /** A second reader of what the first one has. */
+  /** A second reader, which must get the same records as the first. */
   #readAgain(model: ShardModel, shard: number): void {
     const { log } = this;
     const { recorder } = model;
@@ -155,7 +155,7 @@ class World {
     return log;
   }
 
-  /** What is read after a restart is what was acknowledged, and perhaps what was on its way. */
+  /** After a restart, the log holds all acknowledged records, and perhaps some that were in flight. */
   #check(promise: 'kept' | 'lost'): void {
     for (const model of this.shards) {
       const { seen } = model.recorder;
@@ -204,7 +204,7 @@ class World {
   }
 }
 
-/** A cheap `expect`: it is asked a million times. */
+/** A cheap `expect`, because it is called a million times. */
 function must(holds: boolean, promise: string): void {
   if (!holds) throw new Error(`broken: ${promise}`);
 }
@@ -220,8 +220,8 @@ function checkFencing({ acked }: ShardModel, seen: readonly Seen[]): void {
   }
 }
 
-describe('a file log, through crashes at any moment', () => {
-  test(`keeps what it acknowledged and shows nothing else (${SEEDS} seeds)`, () => {
+describe('a file log with random crashes', () => {
+  test(`the log keeps every acknowledged record and invents none (${SEEDS} seeds)`, () => {
     const only = process.env['SEED'];
     const from = only === undefined ? 1 : Number(only);
     const to = only === undefined ? SEEDS : from;

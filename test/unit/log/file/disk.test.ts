@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { DiskStorage, hasLog } from '../../../../src/log/file/disk.ts';
 import type { StorageError, StoredFile, WritableFile } from '../../../../src/log/file/storage.ts';
 
-/** Turns an operation that answers with an error or a value into a promise. */
+/** Turns a callback-style operation into a promise. */
 function value<T>(begin: (done: (error: StorageError | undefined, value: T) => void) => void): Promise<T> {
   return new Promise((resolve, reject) => {
     begin((error, value) => {
@@ -40,17 +40,17 @@ describe('DiskStorage', () => {
   };
   const content = (): Promise<string> => readFile(join(disk.folder, 'a'), 'latin1');
 
-  test('makes a folder that only its user can read', async () => {
+  test('a new folder is accessible only to its owner', async () => {
     expect((await stat(disk.folder)).mode & 0o777).toBe(0o700);
   });
 
-  test('makes a file with a beginning and zeros up to its size', async () => {
+  test('a new file has the given start, and zeros up to its size', async () => {
     const file = await create('begin', 8);
     expect(await content()).toBe('begin\0\0\0');
     await act((done) => file.close(done));
   });
 
-  test.each([true, false])('writes all chunks where it is told to (durable: %s)', async (durable) => {
+  test.each([true, false])('a write puts all chunks at the given position (durable: %s)', async (durable) => {
     const file = await create('0123456789', 12, durable);
     await act((done) => file.write([Buffer.from('ab'), Buffer.alloc(0), Buffer.from('c')], 2, done));
     await act((done) => file.sync(done));
@@ -58,7 +58,7 @@ describe('DiskStorage', () => {
     await act((done) => file.close(done));
   });
 
-  test('writes more chunks than the system takes at once', async () => {
+  test('a write may have more chunks than one system call accepts', async () => {
     const file = await create('');
     const chunks = Array.from({ length: 5000 }, (_, i) => Buffer.from(String(i % 10)));
     await act((done) => file.write(chunks, 0, done));
@@ -66,7 +66,7 @@ describe('DiskStorage', () => {
     await act((done) => file.close(done));
   });
 
-  test('answers a write later, also one that fails', async () => {
+  test('a write completes asynchronously, even if it fails', async () => {
     const file = await create('');
     const write = (position: number): Promise<unknown> =>
       new Promise((resolve) => {
@@ -79,7 +79,7 @@ describe('DiskStorage', () => {
     expect(await write(1)).toEqual({ isLater: true, code: 'EBADF' });
   });
 
-  test('cuts and extends files', async () => {
+  test('resize truncates and extends a file', async () => {
     const file = await create('0123456789');
     await act((done) => file.resize(3, done));
     await act((done) => file.resize(5, done));
@@ -87,7 +87,7 @@ describe('DiskStorage', () => {
     await act((done) => file.close(done));
   });
 
-  test('closes a file after what is in progress', async () => {
+  test('close waits for operations in progress', async () => {
     const file = await create('');
     const written = act((done) => file.write([Buffer.alloc(1_000_000, 'x')], 0, done));
     const synced = act((done) => file.sync(done));
@@ -96,7 +96,7 @@ describe('DiskStorage', () => {
     expect((await stat(join(disk.folder, 'a'))).size).toBe(1_000_000);
   });
 
-  test('reads up to the end of a file', async () => {
+  test('a read stops at the end of the file', async () => {
     await writeFile(join(disk.folder, 'b'), '0123456789');
     const read = (position: number, length: number): Promise<Uint8Array> =>
       value<Uint8Array>((done) => disk.read('b', position, length, done));
@@ -108,7 +108,7 @@ describe('DiskStorage', () => {
     });
   });
 
-  test('opens a file again without changing it', async () => {
+  test('reopening a file does not change it', async () => {
     await writeFile(join(disk.folder, 'a'), '0123456789');
     const file = (await value<WritableFile | undefined>((done) =>
       disk.open('a', true, done),
@@ -118,7 +118,7 @@ describe('DiskStorage', () => {
     await act((done) => file.close(done));
   });
 
-  test('lists and removes files; one that is gone already is no error', async () => {
+  test('files are listed and removed, and removing a missing one is not an error', async () => {
     await writeFile(join(disk.folder, 'b'), '12345');
     const list = (): Promise<readonly StoredFile[]> =>
       value<readonly StoredFile[]>((done) => disk.list(done));
@@ -127,7 +127,7 @@ describe('DiskStorage', () => {
     expect((await list()).map(({ name }) => name)).not.toContain('b');
   });
 
-  test('makes new files of removed ones, also of those that an earlier process has removed', async () => {
+  test('removed files are reused, including those of an earlier process', async () => {
     await act((done) => void create('0123456789').then((file) => file.close(done)));
     await act((done) => disk.remove(['a'], done));
     await disk.close();
@@ -138,21 +138,21 @@ describe('DiskStorage', () => {
     expect(await readdir(disk.folder)).not.toContainEqual(expect.stringContaining('spare'));
   });
 
-  test('knows how much room there is', async () => {
+  test('the free space of the device is reported', async () => {
     expect(await new Promise<number>((resolve) => disk.free(resolve))).toBeGreaterThan(0);
   });
 
-  test('is for one process at a time', async () => {
+  test('a folder can be open in only one process at a time', async () => {
     await expect(DiskStorage.open(disk.folder)).rejects.toMatchObject({ code: 'conflict' });
   });
 
-  test('says which folder can not be used', async () => {
+  test('the error for an unusable folder names it', async () => {
     const file = join(parent, 'file');
     await writeFile(file, '');
     await expect(DiskStorage.open(file)).rejects.toMatchObject({ code: 'invalid', field: 'data.dir' });
     await expect(DiskStorage.open(join(file, 'below'))).rejects.toThrow(file);
     expect(() => hasLog(file)).toThrow(expect.objectContaining({ code: 'invalid', field: 'data.dir' }));
-    // Where nobody can make a folder.
+    // No folder can be created here.
     await expect(DiskStorage.open('/proc/agenthub/log')).rejects.toMatchObject({ code: 'invalid' });
     await mkdir(join(parent, 'fine'));
   });

@@ -3,7 +3,7 @@ import { append as appendTo, owner, Recorder, tasks } from '../../../support/log
 import { SimLogs } from '../../../support/sim-log.ts';
 
 describe('group commit', () => {
-  test('what comes while a commit is on its way leaves as one with the next', () => {
+  test('appends that arrive during a commit are written together in the next one', () => {
     const logs = new SimLogs({ delayMs: () => 5 });
     const log = logs.open();
     const before = logs.disk.counts.get('write') ?? 0;
@@ -19,7 +19,7 @@ describe('group commit', () => {
     expect(logs.disk.counts.get('sync') ?? 0).toBe(0);
   });
 
-  test('one commit is never larger than what the disk takes in a moment', () => {
+  test('the size of a commit is bounded', () => {
     const logs = new SimLogs();
     const log = logs.open();
     const before = logs.disk.counts.get('write') ?? 0;
@@ -29,13 +29,13 @@ describe('group commit', () => {
 });
 
 describe('durability', () => {
-  test('is synced if every answer waits for the flush, and stored otherwise', () => {
+  test('the durability is synced if every ack waits for the flush, and stored otherwise', () => {
     expect(new SimLogs().open({ sync: 'always' }).durability).toBe('synced');
     expect(new SimLogs().open({ sync: 'interval' }).durability).toBe('stored');
     expect(new SimLogs().open({ sync: 'none' }).durability).toBe('stored');
   });
 
-  test('with sync always, the loss of power takes nothing that was acknowledged', () => {
+  test('with sync always, a power failure loses no acknowledged record', () => {
     for (let seed = 1; seed <= 50; seed++) {
       const logs = new SimLogs({ seed, delayMs: () => 1 });
       const log = logs.open();
@@ -51,7 +51,7 @@ describe('durability', () => {
     }
   });
 
-  test('with sync interval, the loss of power takes at most what came since', () => {
+  test('with sync interval, a power failure loses at most the records since the last flush', () => {
     for (let seed = 1; seed <= 50; seed++) {
       const logs = new SimLogs({ seed });
       const log = logs.open({ sync: 'interval', syncIntervalMs: 100 });
@@ -64,7 +64,7 @@ describe('durability', () => {
   });
 
   test.each(['always', 'interval', 'none'] as const)(
-    'with sync %s, the death of the process takes nothing',
+    'with sync %s, a crash of the process loses nothing',
     (sync) => {
       const logs = new SimLogs();
       const log = logs.open({ sync });
@@ -75,7 +75,7 @@ describe('durability', () => {
 });
 
 describe('a full disk', () => {
-  test('refuses the appends, shows nothing of them later, and goes on when there is room', () => {
+  test('a full disk refuses appends, never shows them later, and accepts more when there is space', () => {
     for (let seed = 1; seed <= 30; seed++) {
       const logs = new SimLogs({ seed });
       const log = logs.open();
@@ -96,7 +96,7 @@ describe('a full disk', () => {
     }
   });
 
-  test('says that there is no room, and when to try again', () => {
+  test('the error for a full log has a retry delay', () => {
     const logs = new SimLogs({ capacity: 20_000 });
     const log = logs.open({ segmentBytes: 4096 });
     log.room();
@@ -118,7 +118,7 @@ describe('a full disk', () => {
     expect(logs.append(log, 0, tasks('x'.repeat(1000)))).toEqual([log.extent(0).last]);
   });
 
-  test('becomes short again when what is in it ends, however small the disk is beside a segment', () => {
+  test('a full log shrinks when its tasks end, even on a disk that is smaller than a segment', () => {
     const logs = new SimLogs({ capacity: 20_000 });
     const log = logs.open({ segmentBytes: 1024 * 1024 });
     const fill = (): number => {
@@ -132,7 +132,7 @@ describe('a full disk', () => {
     expect(fill()).toBeGreaterThan(first / 2);
   });
 
-  test('is not for tasks alone: what settles them takes more than the limit, and a disk lends nothing', () => {
+  test('the limit of a log leaves disk space for the records that settle tasks', () => {
     const logs = new SimLogs({ capacity: 30_000 });
     const log = logs.open();
     expect(log.fill().limit).toBeCloseTo(20_000, -3);
@@ -147,7 +147,7 @@ describe('a broken disk', () => {
     ['a flush that fails', 'interval', 'sync'],
   ] as const;
 
-  test.each(breaks)('%s ends the log: no append is answered as stored any more', (_name, sync, operation) => {
+  test.each(breaks)('%s stops the log: no later append is acknowledged', (_name, sync, operation) => {
     const logs = new SimLogs();
     const log = logs.open({ sync, syncIntervalMs: 10 });
     const recorder = new Recorder();
@@ -177,7 +177,7 @@ describe('a broken disk', () => {
     }
   });
 
-  test('a record that can not be read any more ends the reading, not the log', () => {
+  test('an unreadable record fails the reader, but not the log', () => {
     const logs = new SimLogs();
     const log = logs.open();
     logs.append(log, 0, tasks('a'), tasks('second'));
@@ -194,7 +194,7 @@ describe('a broken disk', () => {
     expect(logs.append(log, 0, tasks('c'))).toEqual([3]);
   });
 
-  test('can be closed, as a full one can', async () => {
+  test('a log on a broken or full disk can be closed', async () => {
     const full = new SimLogs();
     const filled = full.open();
     full.append(filled, 0, tasks('a'));
@@ -212,7 +212,7 @@ describe('a broken disk', () => {
 });
 
 describe('conditional appends', () => {
-  test('count on owner records that are still on their way', () => {
+  test('a conditional append takes in-flight owner records into account', () => {
     const logs = new SimLogs({ delayMs: () => 5 });
     const log = logs.open();
     expect(logs.append(log, 0, owner('a', 0), owner('b', 1), owner('stale', 1), owner('c', 2))).toEqual([
@@ -224,7 +224,7 @@ describe('conditional appends', () => {
   });
 });
 
-describe('room', () => {
+describe('reclaiming space', () => {
   /** Appends `count` records of 200 bytes to `shard`, with an owner record after every tenth. */
   function fill(logs: SimLogs, log: ReturnType<SimLogs['open']>, shard: number, count: number): void {
     for (let i = 0; i < count; i++) {
@@ -232,7 +232,7 @@ describe('room', () => {
     }
   }
 
-  test('of forgotten records is given back, and stays so after a restart', () => {
+  test('the space of truncated records is reclaimed, and stays free after a restart', () => {
     const logs = new SimLogs();
     const log = logs.open({ segmentBytes: 2048 });
     fill(logs, log, 0, 100);
@@ -244,7 +244,7 @@ describe('room', () => {
     expect(again.extent(0)).toMatchObject({ first: 100, last: 100 });
   });
 
-  test('is not pinned by the last records of quiet shards', () => {
+  test('the last records of idle shards do not pin their segments', () => {
     const logs = new SimLogs();
     const shards = 12;
     const log = logs.open({ segmentBytes: 2048, shards });
@@ -266,7 +266,7 @@ describe('room', () => {
     expect(logs.append(again, 1, owner('next', 2))).toEqual([3]);
   });
 
-  test('on a limited disk is made even if little is wasted', () => {
+  test('on a small disk, space is reclaimed even if little is wasted', () => {
     const logs = new SimLogs();
     const log = logs.open({ maxBytes: 64 * 1024 });
     for (let i = 0; i < 4000; i++) {
@@ -281,7 +281,7 @@ describe('room', () => {
     expect(logs.read(log, 1).length).toBeGreaterThan(100);
   });
 
-  test('is not given back while a removal fails', () => {
+  test('space is not counted as free while removing a segment fails', () => {
     const logs = new SimLogs();
     const log = logs.open({ segmentBytes: 2048 });
     fill(logs, log, 0, 50);

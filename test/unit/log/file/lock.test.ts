@@ -9,7 +9,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { lockFolder } from '../../../../src/log/file/lock.ts';
 
 const LOCK = new URL('../../../../src/log/file/lock.ts', import.meta.url).href;
-/** Takes the folder, says so, and stays. */
+/** A program that locks the folder, reports the outcome, and keeps running. */
 const HOLDER = `
   const { lockFolder } = await import(process.argv[1]);
   try {
@@ -20,7 +20,7 @@ const HOLDER = `
     console.log(error.message);
   }
 `;
-/** A user that file modes hold for, which they don't for root. */
+/** A user to whom file modes apply, unlike root. */
 const ANYBODY = process.getuid?.() === 0 ? { uid: 65_534 } : {};
 
 describe('the lock of a folder', () => {
@@ -32,7 +32,7 @@ describe('the lock of a folder', () => {
 
   afterEach(() => rm(folder, { recursive: true }));
 
-  /** Another process that tries to hold the folder: what it says, and how to kill it. */
+  /** Starts another process that tries to lock the folder. Returns its output, and a function that kills it. */
   async function contender(user = {}): Promise<{ says: string; pid: number; kill: () => Promise<void> }> {
     const child = spawn(process.execPath, ['--input-type=module', '-e', HOLDER, LOCK, folder], user);
     const ended = new Promise<void>((resolve) => child.on('close', () => resolve()));
@@ -47,7 +47,7 @@ describe('the lock of a folder', () => {
     return { says, pid: child.pid as number, kill };
   }
 
-  test('is for one at a time', async () => {
+  test('a folder has one lock holder at a time', async () => {
     const lock = await lockFolder(folder);
     await expect(lockFolder(folder)).rejects.toMatchObject({ code: 'conflict' });
     await expect(lockFolder(folder)).rejects.toThrow(`${folder} is in use by process ${process.pid}`);
@@ -57,7 +57,7 @@ describe('the lock of a folder', () => {
     expect(await readdir(folder)).toEqual([]);
   });
 
-  test('keeps other processes out, and names itself to them', async () => {
+  test('other processes are refused, with the name of the holder', async () => {
     const other = await contender();
     expect(other.says).toBe('held');
     await expect(lockFolder(folder)).rejects.toThrow(`process ${other.pid} on ${hostname()}`);
@@ -65,15 +65,15 @@ describe('the lock of a folder', () => {
     await other.kill();
   });
 
-  test('can not be asked for by another user, who is told what to do if it was left behind', async () => {
+  test('another user who cannot probe the lock is told how to clear a stale one', async () => {
     const other = await contender();
     await other.kill();
     await chmod(folder, 0o777);
     await chmod(join(folder, (await readdir(folder))[0]!), 0);
-    expect((await contender(ANYBODY)).says).toContain('if none runs, give its files to this user');
+    expect((await contender(ANYBODY)).says).toContain('if none runs, change the owner of its files');
   });
 
-  test('is released by the death of its holder', async () => {
+  test('the lock is released when its holder dies', async () => {
     const other = await contender();
     await other.kill();
     expect(await readdir(folder)).toHaveLength(1);
@@ -82,7 +82,7 @@ describe('the lock of a folder', () => {
     await lock.release();
   });
 
-  test('of many that come at once goes to one at most, and to the next one after', async () => {
+  test('at most one of many concurrent attempts gets the lock, and a later one succeeds', async () => {
     for (let round = 0; round < 10; round++) {
       const results = await Promise.allSettled(Array.from({ length: 8 }, () => lockFolder(folder)));
       const held = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
@@ -93,7 +93,7 @@ describe('the lock of a folder', () => {
     }
   });
 
-  test('works however long the path is', async () => {
+  test('locking works with a path of any length', async () => {
     const deep = join(folder, 'x'.repeat(200), 'y'.repeat(200));
     await mkdir(deep, { recursive: true });
     const lock = await lockFolder(deep);
@@ -101,7 +101,7 @@ describe('the lock of a folder', () => {
     await lock.release();
   });
 
-  test('is released though somebody who asked for its holder does not hang up', async () => {
+  test('the lock is released even if a probing client never disconnects', async () => {
     const lock = await lockFolder(folder);
     const [name] = await readdir(folder);
     const asking = connect({ path: join(folder, name!), allowHalfOpen: true }).resume();
@@ -110,24 +110,24 @@ describe('the lock of a folder', () => {
     asking.destroy();
   });
 
-  test('is held by who does not answer as well', async () => {
+  test('an unresponsive holder keeps the lock', async () => {
     const mute = createServer(() => {});
     await new Promise<void>((resolve) => mute.listen(join(folder, 'lock-mute'), resolve));
     await expect(lockFolder(folder)).rejects.toMatchObject({ code: 'conflict' });
     await new Promise((resolve) => mute.close(resolve));
   });
 
-  describe('where sockets are not possible', () => {
+  describe('without sockets', () => {
     const options = { sockets: false };
 
-    test('is for one at a time, too', async () => {
+    test('a lock file has one holder at a time', async () => {
       const lock = await lockFolder(folder, options);
       await expect(lockFolder(folder, options)).rejects.toMatchObject({ code: 'conflict' });
       await lock.release();
       await (await lockFolder(folder, options)).release();
     });
 
-    test('is taken from the dead, and not from another machine', async () => {
+    test('a lock file is taken over from a dead process, but not from another machine', async () => {
       const file = join(folder, 'lock.json');
       const other = await contender();
       await other.kill();
@@ -137,7 +137,7 @@ describe('the lock of a folder', () => {
       await expect(lockFolder(folder, options)).rejects.toThrow('elsewhere');
     });
 
-    test('belongs to the last one of two that take it from the same dead process', async () => {
+    test('of two processes that take over the same stale lock file, the last one wins', async () => {
       const file = join(folder, 'lock.json');
       const dead = { pid: process.pid, host: hostname(), self: '0123456789abcdef' };
       await writeFile(file, JSON.stringify(dead));
@@ -147,7 +147,7 @@ describe('the lock of a folder', () => {
       await expect(first).rejects.toMatchObject({ code: 'conflict' });
     });
 
-    test('is taken from an earlier process with the same number, as in a container that was killed', async () => {
+    test('a lock file is taken over from an earlier process with the same pid, as after a container restart', async () => {
       const earlier = { pid: process.pid, host: hostname(), self: '0123456789abcdef' };
       await writeFile(join(folder, 'lock.json'), JSON.stringify(earlier));
       await (await lockFolder(folder, options)).release();

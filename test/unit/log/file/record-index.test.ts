@@ -8,8 +8,8 @@ interface Place {
   readonly length: number;
 }
 
-describe('Catalog', () => {
-  test('agrees with a map, whatever is noted, moved and forgotten', () => {
+describe('RecordIndex', () => {
+  test('the index agrees with a Map under any sequence of puts, moves and drops', () => {
     const place = fc.record({
       segment: fc.integer({ min: 1, max: 5 }),
       offset: fc.integer({ min: 0, max: 2 ** 32 - 1 }),
@@ -66,7 +66,7 @@ describe('Catalog', () => {
     );
   });
 
-  test('of a shard that was forgotten as a whole begins where it goes on', () => {
+  test('a fully truncated index continues at the truncation point', () => {
     const catalog = new RecordIndex(1);
     for (let sequence = 1; sequence <= 5000; sequence++) catalog.put(sequence, 1, sequence, 10);
     catalog.drop(5001);
@@ -76,7 +76,7 @@ describe('Catalog', () => {
     expect(catalog).toMatchObject({ first: 9000, next: 9001, bytes: 7 });
   });
 
-  test('knows what is absent', () => {
+  test('the index reports absent records', () => {
     const catalog = new RecordIndex(1);
     catalog.put(3, 7, 0, 5);
     const stretches: number[][] = [];

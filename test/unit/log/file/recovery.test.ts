@@ -40,7 +40,7 @@ function warnings(): { logger: Logger; messages: string[] } {
 }
 
 describe('recovery', () => {
-  test('finds every record of a log that was not closed', () => {
+  test('recovery finds every record of a log that was not closed', () => {
     const { logs } = threeRecords();
     const { logger, messages } = warnings();
     const log = logs.reopen('kill', { logger });
@@ -48,7 +48,7 @@ describe('recovery', () => {
     expect(messages).toEqual([]);
   });
 
-  describe('of a torn last write', () => {
+  describe('a torn last write', () => {
     const { content, places, end } = threeRecords();
     const last = places[2] as number;
     const tears: [string, (at: number) => Buffer][] = [
@@ -59,7 +59,7 @@ describe('recovery', () => {
         (at) => Buffer.concat([content.subarray(0, at), Buffer.alloc(end - at + 9, 0xa6)]),
       ],
     ];
-    test.each(tears)('cuts it off, wherever the file %s', (_how, tear) => {
+    test.each(tears)('a torn tail is truncated wherever the file %s', (_how, tear) => {
       for (let at = last; at < end; at++) {
         const logs = new SimLogs();
         logs.disk.replace(FIRST, tear(at));
@@ -71,7 +71,7 @@ describe('recovery', () => {
       }
     });
 
-    test('cuts off a whole group of which only later parts reached the disk', () => {
+    test('a whole group is truncated if only its later parts reached the disk', () => {
       const logs = new SimLogs();
       const log = logs.open({ segmentBytes: 8192 });
       logs.append(log, 0, tasks('kept'));
@@ -84,8 +84,8 @@ describe('recovery', () => {
     });
   });
 
-  describe('of damage', () => {
-    test('names the file and the offset of any damaged byte before the last write, and what to do', () => {
+  describe('corruption', () => {
+    test('the error for any damaged byte before the last write names the file, the offset and the remedy', () => {
       const { content, places } = threeRecords();
       for (const place of [places[0] as number, places[1] as number]) {
         for (
@@ -106,7 +106,7 @@ describe('recovery', () => {
       }
     });
 
-    test('finds it in the last write, too, if the log was closed', () => {
+    test('damage in the last write is detected if the log was closed', () => {
       const { logs, log, places } = threeRecords();
       void log.close();
       logs.clock.run();
@@ -117,7 +117,7 @@ describe('recovery', () => {
       expect(failure(() => logs.open()).message).toContain(`is damaged at offset ${last}`);
     });
 
-    test('refuses a damaged header of a segment with records', () => {
+    test('a damaged header of a segment with records is refused', () => {
       const { content } = threeRecords();
       for (let at = 0; at < HEADER_BYTES; at++) {
         const logs = new SimLogs();
@@ -136,14 +136,14 @@ describe('recovery', () => {
       return logs;
     };
 
-    test('refuses a torn end of any segment but the last', () => {
+    test('a torn tail in any segment but the last is refused', () => {
       const logs = manySegments();
       const content = logs.disk.content(segmentName(2));
       logs.disk.replace(segmentName(2), content.subarray(0, 600));
       expect(failure(() => logs.reopen('kill')).code).toBe('corrupt');
     });
 
-    test('refuses a store that lacks a segment', () => {
+    test('a store with a missing segment is refused', () => {
       const logs = manySegments();
       logs.disk.delete(segmentName(2));
       const error = failure(() => logs.reopen('kill'));
@@ -151,7 +151,7 @@ describe('recovery', () => {
       expect(error.message).toMatch(/records of shard \d are missing \(\d+ to \d+\)/);
     });
 
-    test('refuses a copy without the end of a log that was closed', async () => {
+    test('a copy of a closed log without its tail is refused', async () => {
       const cuts: ((disk: SimLogs['disk'], last: string) => void)[] = [
         (disk, last) => disk.delete(last),
         (disk, last) => disk.replace(last, disk.content(last).subarray(0, START)),
@@ -165,12 +165,12 @@ describe('recovery', () => {
         cut(logs.disk, last);
         const error = failure(() => logs.open());
         expect(error.code).toBe('corrupt');
-        expect(error.message).toMatch(`sim is incomplete: its log once reached to offset`);
+        expect(error.message).toMatch(`sim is incomplete: its log once extended to offset`);
         expect(error.message).toContain(last);
       }
     });
 
-    test('refuses a copy without the last files of a log that was never closed', () => {
+    test('a copy of an unclosed log without its last files is refused', () => {
       const logs = manySegments();
       const [first, ...segments] = logs.disk.names();
       expect(first).toBe(END_FILE);
@@ -178,11 +178,11 @@ describe('recovery', () => {
         logs.disk.delete(last);
         const error = failure(() => logs.reopen('kill'));
         expect(error.code).toBe('corrupt');
-        expect(error.message).toMatch(/^sim is incomplete: its log once reached to offset/);
+        expect(error.message).toMatch(/^sim is incomplete: its log once extended to offset/);
       }
     });
 
-    test('goes on behind the end of a log that was closed, and without knowing it', async () => {
+    test('a log may extend beyond its recorded end, and may lack the end file', async () => {
       const logs = manySegments();
       await logs.close(logs.reopen('kill'));
       logs.append(logs.open(), 0, tasks('more'));
@@ -191,7 +191,7 @@ describe('recovery', () => {
       expect(logs.read(logs.reopen('kill'), 0).at(-1)?.text).toBe('more');
     });
 
-    test('refuses a segment of another store', () => {
+    test('a segment of another store is refused', () => {
       const logs = manySegments();
       const other = new SimLogs();
       const log = other.open({ generation: 'f'.repeat(32), segmentBytes: 1024 });
@@ -202,7 +202,7 @@ describe('recovery', () => {
       expect(error.message).toContain('another store');
     });
 
-    test('is not fooled by records inside of records', () => {
+    test('a record inside the body of another is not mistaken for a record', () => {
       const { content, places } = threeRecords();
       const logs = new SimLogs();
       const log = logs.open();
@@ -217,15 +217,15 @@ describe('recovery', () => {
     });
   });
 
-  describe('of a store made differently', () => {
-    test('says which number of shards to set', () => {
+  describe('a store with other settings', () => {
+    test('the error for a wrong shard count names the right one', () => {
       const { logs } = threeRecords();
       const error = failure(() => logs.reopen('kill', { shards: 16 }));
       expect(error).toMatchObject({ code: 'precondition', field: 'shards' });
       expect(error.message).toContain('set shards to 2');
     });
 
-    test('keeps the name it was made with', () => {
+    test('a store keeps the generation that it was created with', () => {
       const { logs } = threeRecords();
       const made = logs.reopen('kill', { generation: 'f'.repeat(32) });
       expect(made.generation).toBe('0123456789abcdef0123456789abcdef');
@@ -233,7 +233,7 @@ describe('recovery', () => {
   });
 
   test.each(['a', 'f4b7d1c2-6a53-4a53-9f0e-0123456789ab', 'x'.repeat(40)])(
-    'finds a store named %s',
+    'a store with the generation %s is recovered',
     (generation) => {
       const logs = new SimLogs();
       logs.append(logs.open({ generation }), 0, tasks('first'));
@@ -243,13 +243,13 @@ describe('recovery', () => {
     },
   );
 
-  test.each(['', 'x'.repeat(41), 'ü'])('makes no store named %p', (generation) => {
+  test.each(['', 'x'.repeat(41), 'ü'])('the generation %p is refused', (generation) => {
     const logs = new SimLogs();
     expect(failure(() => logs.open({ generation }))).toMatchObject({ code: 'invalid', field: 'generation' });
     expect(logs.disk.names()).toEqual([]);
   });
 
-  test('does not take for records what a file held when it was another segment', () => {
+  test('old records in a reused file are not recovered', () => {
     const logs = new SimLogs();
     let log = logs.open({ segmentBytes: 2048 });
     let remains = 0;
@@ -265,7 +265,7 @@ describe('recovery', () => {
     expect(remains).toBeGreaterThan(0);
   });
 
-  test('leaves other files in the folder alone', () => {
+  test('recovery ignores other files in the folder', () => {
     const logs = new SimLogs();
     logs.disk.replace('notes.txt', Buffer.from('mine'));
     logs.append(logs.open(), 0, tasks('first'));
@@ -274,7 +274,7 @@ describe('recovery', () => {
     expect(logs.disk.names()).toContain('notes.txt');
   });
 
-  test('knows the last owner of each shard', () => {
+  test('recovery finds the last owner record of each shard', () => {
     const logs = new SimLogs();
     const log = logs.open();
     logs.append(log, 0, owner('one'), tasks('x'), owner('two'), tasks('y'));

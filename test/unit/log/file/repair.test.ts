@@ -15,7 +15,7 @@ const dir = mkdtempSync(join(tmpdir(), 'agenthub-repair-'));
 afterAll(() => rmSync(dir, { recursive: true }));
 let folders = 0;
 
-/** The files of a log with two shards in some segments, part of it forgotten and moved, and what is in the shards. */
+/** The files and records of a log with two shards and several segments, partly truncated and compacted. */
 function aLog(): { files: Map<string, Buffer>; records: Seen[][] } {
   const logs = new SimLogs();
   const log = logs.open({ segmentBytes: 1024 });
@@ -61,7 +61,7 @@ describe('a repaired log', () => {
   const { files, records } = aLog();
   const names = [...files.keys()].filter((name) => name !== END_FILE);
 
-  /** What it has instead of records that the log had. */
+  /** The repaired records that differ from the original ones. */
   const changes = (left: readonly Seen[][]): (string | undefined)[] =>
     records.flatMap((shard, index) =>
       shard.flatMap(({ sequence, text }) => {
@@ -70,24 +70,21 @@ describe('a repaired log', () => {
       }),
     );
 
-  test('has everything if nothing was damaged', async () => {
+  test('repairing an undamaged log keeps every record', async () => {
     expect(names.length).toBeGreaterThan(4);
     expect(await repaired(files)).toEqual({ lost: 0, cutShort: false, records });
   });
 
-  test.each([names[0]!, names.at(-1)!])(
-    'lacks at most one record if a byte of %s was damaged',
-    async (name) => {
-      for (const at of [0, 80, 150, 700]) {
-        const content = Buffer.from(files.get(name)!);
-        content[at]! ^= 1;
-        const { records: left } = await repaired(new Map([...files, [name, content]]));
-        expect([[], ['']]).toContainEqual(changes(left));
-      }
-    },
-  );
+  test.each([names[0]!, names.at(-1)!])('a damaged byte in %s loses at most one record', async (name) => {
+    for (const at of [0, 80, 150, 700]) {
+      const content = Buffer.from(files.get(name)!);
+      content[at]! ^= 1;
+      const { records: left } = await repaired(new Map([...files, [name, content]]));
+      expect([[], ['']]).toContainEqual(changes(left));
+    }
+  });
 
-  test('is said to lack its end if the log once reached further', async () => {
+  test('repair reports a missing tail if the log once extended further', async () => {
     const last = names.at(-1)!;
     const ends = [
       encodeEnd({ segment: 99, offset: 1 }),
@@ -100,7 +97,7 @@ describe('a repaired log', () => {
       });
   });
 
-  test('has all other records if a file is gone', async () => {
+  test('a missing file loses only its own records', async () => {
     const rest = new Map(files);
     rest.delete(names[4]!);
     const { lost, records: left } = await repaired(rest);

@@ -8,14 +8,14 @@ import { VirtualClock } from '../../../support/clock.ts';
 import type { Outcome } from '../../../support/log-reader.ts';
 import { tasks } from '../../../support/log-reader.ts';
 
-/** An appender whose NATS says what a test wants. */
+/** An appender with a scripted NATS connection. */
 class Rig {
   readonly clock = new VirtualClock();
   readonly stream = { subjects: { tasks: 's.tasks', owner: 's.owner' } };
   readonly appender: Appender;
   readonly outcomes: Outcome[] = [];
   publishes = 0;
-  /** What NATS answers to a question; `undefined`: nothing. */
+  /** The PubAck for the next publish; `undefined`: none. */
   says: () => object | undefined = () => undefined;
 
   constructor() {
@@ -40,7 +40,7 @@ class Rig {
   }
 }
 
-test('an append that JetStream can not decide is sent again until it can, but less and less often', () => {
+test('an append that JetStream cannot decide yet is resent with exponential back-off', () => {
   const rig = new Rig();
   const decidedAt = rig.clock.now() + 1000;
   rig.says = () => (rig.clock.now() < decidedAt ? { error: { err_code: API.sameIdInFlight } } : { seq: 7 });
@@ -50,7 +50,7 @@ test('an append that JetStream can not decide is sent again until it can, but le
   expect(rig.publishes).toBeLessThan(20);
 });
 
-test('an append without an answer is given up, even if the wall clock is set back', () => {
+test('an append without a PubAck times out, even if the wall clock is set back', () => {
   const rig = new Rig();
   rig.append(tasks('a task'));
   rig.clock.set(-3_600_000);
@@ -60,9 +60,9 @@ test('an append without an answer is given up, even if the wall clock is set bac
 });
 
 test.each([
-  ['has more to do than it queues', 10167],
+  ['is overloaded', 10167],
   ['has no leader', 10008],
-])('an append that is refused since JetStream %s may be tried again', (_, code) => {
+])('an append that is refused because JetStream %s is retryable', (_, code) => {
   const refused = { api_error: { err_code: code, description: 'not now' } };
   const { code: kind, retryAfterMs } = fromNatsError(refused, 'appending');
   expect({ kind, retryAfterMs }).toEqual({ kind: 'unavailable', retryAfterMs: 500 });

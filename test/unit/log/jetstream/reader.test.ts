@@ -7,19 +7,19 @@ import { API } from '../../../../src/nats/errors.ts';
 import { HEDGE_MS } from '../../../../src/nats/hedged.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
-/** A stream that gives what a test says, when it does. */
+/** A scripted stream. */
 class Stream {
   first = 1;
-  /** What the broker knows to be truncated, by whomever. */
+  /** The first record that the broker knows to be retained. */
   known = 1;
   last = 0;
   readonly given: (number | string)[] = [];
-  /** NATS does not answer. */
+  /** NATS does not respond. */
   away = false;
-  /** Whose leader the servers are electing. They drop its requests meanwhile. */
+  /** The stream or cluster that is electing a leader, and drops its requests meanwhile. */
   electing: 'stream' | 'cluster' | undefined;
   readonly clock = new VirtualClock();
-  /** Other records stand where some were that it has given. */
+  /** Delivered records have been replaced by others. */
   lost = false;
   /** Called when the reader looks for a record. */
   onLook = (): void => {};
@@ -104,7 +104,7 @@ class Stream {
   }
 }
 
-test('a reader that was given something is given all that follows, though others have truncated it meanwhile', async () => {
+test('a reader that has started gets all following records, even if they are truncated meanwhile', async () => {
   const stream = new Stream();
   stream.last = 5;
   await stream.read(1);
@@ -115,7 +115,7 @@ test('a reader that was given something is given all that follows, though others
   expect(stream.given).toEqual(['from 1', 1, 2, 3, 4, 5, 'caught up', 'from 6']);
 });
 
-test('a reader whose consumer is made anew goes on behind what it was given, or begins anew, and skips nothing', async () => {
+test('a reader with a new consumer continues after its last record or fails, and never skips a record', async () => {
   const stream = new Stream();
   stream.last = 9;
   await stream.read(1);
@@ -128,7 +128,7 @@ test('a reader whose consumer is made anew goes on behind what it was given, or 
   expect(stream.given).toEqual(['from 1', 1, 'from 2', 2, 'aborted']);
 });
 
-test('a reader that begins leaves out what is truncated, and has caught up if that is all', async () => {
+test('a new reader skips truncated records, and has caught up if there are no others', async () => {
   const stream = new Stream();
   stream.last = 4;
   await stream.read(1);
@@ -139,7 +139,7 @@ test('a reader that begins leaves out what is truncated, and has caught up if th
   expect(stream.given).toEqual(['from 1', 3, 4, 'caught up', 'from 5', 5]);
 });
 
-test('a gap behind what was given ends the reading', async () => {
+test('a gap after a delivered record fails the reader', async () => {
   const stream = new Stream();
   stream.last = 4;
   await stream.read(1);
@@ -149,7 +149,7 @@ test('a gap behind what was given ends the reading', async () => {
   expect(stream.given).toEqual(['from 1', 1, 'aborted']);
 });
 
-test('a reader does not begin where the stream has lost what another one was given: what was truncated relied on it', async () => {
+test('a new reader fails if the stream has lost a record that was delivered to another reader', async () => {
   const stream = new Stream();
   stream.last = 2;
   await stream.read(1);
@@ -162,7 +162,7 @@ test('a reader does not begin where the stream has lost what another one was giv
   expect(stream.given).toEqual(['from 1', 1, 2, 'caught up', 'from 3', 'corrupt']);
 });
 
-test('a record that others truncate just while a reader looks for it is not lost', async () => {
+test('a record that is truncated while a reader looks for it is not reported as lost', async () => {
   const stream = new Stream();
   stream.last = 2;
   await stream.read(1);
@@ -177,7 +177,7 @@ test('a record that others truncate just while a reader looks for it is not lost
   expect(stream.given.slice(5)).toEqual(['from 4', 4, 5, 'caught up', 'from 6']);
 });
 
-test('a reader whose NATS comes back while it waits to try again has one consumer, not two', async () => {
+test('a reconnect during the retry delay leaves a reader with one consumer', async () => {
   const stream = new Stream();
   stream.last = 1;
   stream.away = true;
@@ -190,7 +190,7 @@ test('a reader whose NATS comes back while it waits to try again has one consume
   expect(stream.given).toEqual(['from 1', 1, 'caught up', 'from 2']);
 });
 
-test('a reader that hears nothing asks anew, also if the clock was set back', async () => {
+test('a silent consumer is replaced, even if the clock was set back', async () => {
   const stream = new Stream();
   await stream.read(1);
   stream.reader.check(stream.clock.now() + 1000);
@@ -199,7 +199,7 @@ test('a reader that hears nothing asks anew, also if the clock was set back', as
   expect(stream.given).toEqual(['caught up', 'from 1', 'from 1']);
 });
 
-test('a reader has caught up where the stream ends, though that has lost its tail since reading began', async () => {
+test('a reader catches up even if the stream has lost its tail since reading began', async () => {
   const stream = new Stream();
   stream.last = 5;
   await stream.read(1);
@@ -211,7 +211,7 @@ test('a reader has caught up where the stream ends, though that has lost its tai
 });
 
 test.each(['stream', 'cluster'] as const)(
-  'a reader goes on right after the leader of the %s is elected, which has dropped its requests',
+  'a reader continues right after the %s, which dropped its requests, has elected a leader',
   async (electing) => {
     const stream = new Stream();
     stream.last = 2;

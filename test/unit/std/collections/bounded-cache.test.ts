@@ -2,8 +2,8 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { BoundedCache } from '../../../../src/std/collections/bounded-cache.ts';
 
-describe('what was said lately', () => {
-  test('holds the last of what was set, and at most twice as much', () => {
+describe('BoundedCache', () => {
+  test('the cache keeps the most recent keys, and at most twice its capacity', () => {
     const keys = fc.array(fc.integer({ min: 0, max: 30 }), { maxLength: 100 });
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 10 }), keys, (least, said) => {
@@ -17,7 +17,7 @@ describe('what was said lately', () => {
     );
   });
 
-  test('holds fewer if they weigh more, each as heavy as it was said last', () => {
+  test('the cache keeps fewer heavy values, each counted with its latest weight', () => {
     const recent = new BoundedCache<number>(10, (weight) => weight);
     recent.set('a', 9);
     recent.set('a', 1);
@@ -29,7 +29,7 @@ describe('what was said lately', () => {
     expect([...'abcdefg'].map((key) => recent.get(key))).toEqual([...Array<undefined>(4), 4, 4, 10]);
   });
 
-  test('forgets at once what is deleted, however old', () => {
+  test('a deleted key is removed from both generations', () => {
     const recent = new BoundedCache<string>(2);
     for (const key of ['a', 'b', 'c']) recent.set(key, key);
     recent.delete('a');

@@ -5,7 +5,7 @@ import { ChurnMap } from '../../../../src/std/collections/churn-map.ts';
 
 type Either = Map<number, number> | ChurnMap<number, number>;
 
-/** So many entries come and go that the others move. */
+/** Adds and deletes enough entries to make the others move to a new Map. */
 function churn(map: Either): void {
   for (let count = 0; count < 200; count++) {
     map.set(-1, count);
@@ -13,7 +13,7 @@ function churn(map: Either): void {
   }
 }
 
-test('it behaves like a Map, also if it changes while it is iterated', () => {
+test('a ChurnMap behaves like a Map, even if it changes during iteration', () => {
   const key = fc.nat(9);
   const change = fc.oneof(
     key.map((one) => (map: Either) => void map.set(one, map.size)),
@@ -63,6 +63,6 @@ function survivingMegabytes(): number {
   );
 }
 
-test('what has passed through it dies young', () => {
+test('values that pass through a ChurnMap are not promoted to the old generation', () => {
   expect(survivingMegabytes()).toBeLessThan(10);
 });

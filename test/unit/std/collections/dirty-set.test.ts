@@ -10,15 +10,15 @@ function drained(set: DirtySet, visit: (id: number) => void = () => {}): number[
   return ids;
 }
 
-describe('what is to be looked at', () => {
-  test('comes once, in the order in which it was first added, however large its number', () => {
+describe('DirtySet', () => {
+  test('each id, however large, is visited once, in the order of its first addition', () => {
     const set = new DirtySet();
     for (const id of [7, 100_000, 7, 0, 100_000, 64]) set.add(id);
     expect(drained(set)).toEqual([7, 100_000, 0, 64]);
     expect(drained(set)).toEqual([]);
   });
 
-  test('includes what is added while looking, and what has been looked at and changed again', () => {
+  test('a drain includes ids that are added during it, even if they were visited already', () => {
     const set = new DirtySet();
     set.add(1);
     const added = [2, 1];

@@ -10,8 +10,8 @@ function drain(heap: SlotHeap): number[] {
   return slots;
 }
 
-describe('a heap of slots', () => {
-  test('gives slots in the order of their keys', () => {
+describe('SlotHeap', () => {
+  test('slots are popped in the order of their keys', () => {
     const heap = new SlotHeap();
     heap.push(7, 30);
     heap.push(1_000_000, 10);
@@ -20,13 +20,13 @@ describe('a heap of slots', () => {
     expect(drain(heap)).toEqual([1_000_000, 0, 7]);
   });
 
-  test('when empty has no slot, and its next key is never', () => {
+  test('an empty heap has no slot, and its smallest key is Infinity', () => {
     const heap = new SlotHeap();
     expect([heap.peek(), heap.pop(), heap.peekKey(), heap.size]).toEqual([-1, -1, Infinity, 0]);
     expect([heap.has(5), heap.remove(5)]).toEqual([false, false]);
   });
 
-  test('holds a slot once: pushing it again moves it', () => {
+  test('pushing a slot again moves it', () => {
     const heap = new SlotHeap();
     heap.push(1, 10);
     heap.push(2, 20);
@@ -35,7 +35,7 @@ describe('a heap of slots', () => {
     expect(drain(heap)).toEqual([2, 1]);
   });
 
-  test('moves and removes in the middle', () => {
+  test('slots in the middle of the heap can be moved and removed', () => {
     const heap = new SlotHeap();
     for (let slot = 0; slot < 10; slot++) heap.push(slot, slot);
     heap.push(9, -1);
@@ -45,7 +45,7 @@ describe('a heap of slots', () => {
     expect(drain(heap)).toEqual([9, 1, 2, 3, 4, 6, 7, 8, 0]);
   });
 
-  test('gives equal keys in the order of their ties, also after a move', () => {
+  test('equal keys are ordered by their ties, even after a move', () => {
     const heap = new SlotHeap();
     heap.push(1, 5, 30);
     heap.push(2, 5, 10);
@@ -54,7 +54,7 @@ describe('a heap of slots', () => {
     expect(drain(heap)).toEqual([2, 3, 1]);
   });
 
-  test('takes Infinity as never and refuses what is not a number', () => {
+  test('Infinity is a valid key, and NaN is refused', () => {
     const heap = new SlotHeap();
     heap.push(1, Infinity);
     heap.push(2, 5);
@@ -63,7 +63,7 @@ describe('a heap of slots', () => {
     expect(drain(heap)).toEqual([2, 1]);
   });
 
-  test('is always in order, whatever is pushed and removed', () => {
+  test('the heap stays ordered under any sequence of pushes and removals', () => {
     const operation = fc.record({
       act: fc.constantFrom('push', 'push', 'push', 'remove', 'pop'),
       slot: fc.nat(40),

@@ -4,8 +4,8 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { NumberMap } from '../../../../src/std/collections/number-map.ts';
 
-describe('a map of numbers', () => {
-  test('holds the smallest and the largest key and value', () => {
+describe('NumberMap', () => {
+  test('the smallest and the largest keys and values are stored', () => {
     const map = new NumberMap();
     map.set(0, 0);
     map.set(Number.MAX_SAFE_INTEGER, 0xffffffff);
@@ -15,14 +15,14 @@ describe('a map of numbers', () => {
     expect(map.size).toBe(2);
   });
 
-  test('tells apart keys that differ only above 32 bits', () => {
+  test('keys that differ only above 32 bits are distinct', () => {
     const map = new NumberMap();
     for (let high = 0; high < 1000; high++) map.set(high * 2 ** 32 + 7, high);
     for (let high = 0; high < 1000; high++) expect(map.get(high * 2 ** 32 + 7)).toBe(high);
     expect(map.get(7 + 1000 * 2 ** 32)).toBe(-1);
   });
 
-  test('takes at most 30 bytes per entry while it grows, and gives memory back', () => {
+  test('a growing map takes at most 30 bytes per entry, and a shrinking one releases memory', () => {
     const map = new NumberMap();
     for (let key = 0; key < 200_000; key++) {
       map.set(key * 1024, key);
@@ -35,7 +35,7 @@ describe('a map of numbers', () => {
     expect(map.size).toBe(10);
   });
 
-  test('behaves as Map does', () => {
+  test('a NumberMap behaves like a Map', () => {
     const key = fc.oneof(
       fc.nat(40),
       fc.nat(40).map((low) => low * 2 ** 32),
@@ -66,7 +66,7 @@ describe('a map of numbers', () => {
     );
   });
 
-  test('keeps every entry through growth and shrinking', () => {
+  test('every entry survives growing and shrinking', () => {
     const map = new NumberMap();
     for (let round = 0; round < 3; round++) {
       for (let key = 0; key < 10_000; key++) map.set(key, key + round);

@@ -4,7 +4,7 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { StringInterner } from '../../../../src/std/collections/string-interner.ts';
 
-describe('names', () => {
+describe('StringInterner', () => {
   test('the same string has the same id until its last reference is released', () => {
     const names = new StringInterner();
     const planner = names.acquire('planner');
@@ -20,7 +20,7 @@ describe('names', () => {
     expect(names.find('coder')).toBe(coder);
   });
 
-  test('ids are dense and a freed one is used again', () => {
+  test('ids are dense, and freed ones are reused', () => {
     const names = new StringInterner();
     const ids = ['a', 'b', 'c'].map((text) => names.acquire(text));
     expect(ids).toEqual([0, 1, 2]);
@@ -43,7 +43,7 @@ describe('names', () => {
     expect(names.size).toBe(0);
   });
 
-  test('any sequence of calls leaves exactly the names that are still referred to', () => {
+  test('any sequence of calls leaves exactly the strings that are still referenced', () => {
     const operation = fc.record({ act: fc.constantFrom('acquire', 'retain', 'release'), text: fc.nat(8) });
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 200, size: 'max' }), (operations) => {

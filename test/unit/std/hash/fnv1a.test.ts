@@ -16,17 +16,17 @@ describe('FNV-1a', () => {
     ['chongo was here!\n', 0xd49930d5],
     ['127.0.0.1', 0x08a3d11e],
     ['cho\0', 0x0229fe89],
-  ])('of %j is the published one', (text, hash) => {
+  ])('the hash of %j is the published one', (text, hash) => {
     expect(fnv1a(utf8.encode(text))).toBe(hash);
     expect(fnv1aText(text)).toBe(hash);
   });
 
-  test('of a range is that of the bytes inside', () => {
+  test('the hash of a range is that of the bytes inside it', () => {
     expect(fnv1a(utf8.encode('<foobar>'), 1, 7)).toBe(0xbf9cf968);
     expect(fnv1aText('<foobar>', 1, 7)).toBe(0xbf9cf968);
   });
 
-  test('of text equals that of its UTF-8 bytes, whatever the text', () => {
+  test('the hash of any text equals that of its UTF-8 bytes', () => {
     const codeUnit = fc.nat(0xffff).map((code) => String.fromCharCode(code));
     const anyText = fc.oneof(fc.string({ unit: 'binary' }), fc.string({ unit: codeUnit }));
     fc.assert(
@@ -37,7 +37,7 @@ describe('FNV-1a', () => {
   });
 
   test.each(['\ud800', '\udc00x', 'x\ud83d', '\ud83d\ud83d\ude00', '\ude00\ud83d', '🤖', 'é€𐍈'])(
-    'of %j equals that of what TextEncoder makes of it',
+    'the hash of %j equals that of its TextEncoder output',
     (text) => {
       expect(fnv1aText(text)).toBe(fnv1a(utf8.encode(text)));
     },

@@ -8,8 +8,8 @@ function nameOf(secret: string, bytes: Uint8Array, start = 0, end = bytes.length
   return Buffer.from(out.buffer).toString('hex');
 }
 
-describe('the name of an id', () => {
-  test('stays the same for ever: it stands in logs', () => {
+describe('hashId', () => {
+  test('the hash of an id never changes, because it is stored in logs', () => {
     const names = ['', 'a', 'order-17', '0b9e6a0e-2f6b-4c1e-9a3c-5d2f8e7b1c4d'].map((id) =>
       nameOf('0123456789abcdef0123456789abcdef', Buffer.from(id)),
     );
@@ -21,13 +21,13 @@ describe('the name of an id', () => {
     ]);
   });
 
-  test('can not be foretold without the secret of the log', () => {
+  test('the hash of an id depends on the secret of the log', () => {
     const id = Buffer.from('order-17');
     const names = Array.from({ length: 1000 }, (_, log) => nameOf(`log ${log}`, id));
     expect(new Set(names.map((name) => name.slice(0, 16))).size).toBe(1000);
   });
 
-  test('changes in about half of its bits with any bit of the id, and with its length', () => {
+  test('any bit of an id, and its length, changes about half of the bits of its hash', () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 1, maxLength: 60 }), fc.nat(), (id, nat) => {
         const other = Uint8Array.from(id);
@@ -36,14 +36,14 @@ describe('the name of an id', () => {
         for (const changed of [other, Uint8Array.of(...id, 0), id.subarray(1)]) {
           const [a, b] = [id, changed].map((bytes) => BigInt(`0x${nameOf('secret', bytes)}`));
           const different = [...(a! ^ b!).toString(2)].filter((digit) => digit === '1').length;
-          // Of 128 fair coins so many or so few are heads once in 10^12 times.
+          // 128 fair coins fall outside these bounds once in 10^12 times.
           expect(Math.abs(different - 64)).toBeLessThan(41);
         }
       }),
     );
   });
 
-  test('is that of the bytes, wherever they stand', () => {
+  test('the hash does not depend on the offset of the id in its buffer', () => {
     fc.assert(
       fc.property(fc.uint8Array(), fc.uint8Array(), fc.uint8Array(), (before, id, after) => {
         const around = Buffer.concat([before, id, after]);

@@ -12,7 +12,7 @@ function hex(text: string, seed: number): string {
 }
 
 describe('MurmurHash3_x86_128', () => {
-  test("passes the reference implementation's own verification", () => {
+  test('the hash passes the verification test of the reference implementation', () => {
     // SMHasher, KeysetTest.cpp, VerificationTest: keys {}, {0}, {0, 1} … with seeds 256, 255 …
     const key = Uint8Array.from({ length: 256 }, (_, index) => index);
     const digests = new DataView(new ArrayBuffer(256 * 16));
@@ -34,11 +34,11 @@ describe('MurmurHash3_x86_128', () => {
       0,
       '6d3583489d9d1e5a898493af67e2ad10',
     ],
-  ])('of %j with seed %d is the published one', (text, seed, digest) => {
+  ])('the hash of %j with seed %d is the published one', (text, seed, digest) => {
     expect(hex(text, seed)).toBe(digest);
   });
 
-  test('does not depend on where in the buffer the bytes stand', () => {
+  test('the hash does not depend on the offset of the bytes in their buffer', () => {
     const slice = fc.record({ before: fc.uint8Array(), key: fc.uint8Array(), after: fc.uint8Array() });
     fc.assert(
       fc.property(slice, fc.nat(), ({ before, key, after }, seed) => {
