@@ -98,7 +98,7 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: ['limit'],
     unit: 'refusals',
-    help: 'Refusals because of a limit, by its configuration key.',
+    help: 'Refusals because of a limit, by its configuration key. Messages above grpc.maxMessageBytes are not counted.',
   },
   dead: {
     name: 'agenthub_dead_letters_total',
