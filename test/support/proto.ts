@@ -25,10 +25,10 @@ export const NO_TEXT = Buffer.of(0xc3, 0x28);
 
 /** Messages that every decoder must refuse, whatever their type. */
 export const MALFORMED: readonly (readonly [string, Buffer])[] = [
-  ['cut in a field', Buffer.of(0x0a, 0x05, 0x61)],
-  ['cut in a number', Buffer.of(0x08, 0x80)],
-  ['a field number 0', Buffer.of(0x02, 0x00)],
-  ['a wire type 7', Buffer.of(0x0f, 0x00)],
-  ['a number of 11 bytes', Buffer.concat([Buffer.of(0x08), Buffer.alloc(10, 0xff), Buffer.of(0x01)])],
-  ['a length beyond all memory', Buffer.of(0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f)],
+  ['a truncated field', Buffer.of(0x0a, 0x05, 0x61)],
+  ['a truncated varint', Buffer.of(0x08, 0x80)],
+  ['field number 0', Buffer.of(0x02, 0x00)],
+  ['wire type 7', Buffer.of(0x0f, 0x00)],
+  ['a varint of 11 bytes', Buffer.concat([Buffer.of(0x08), Buffer.alloc(10, 0xff), Buffer.of(0x01)])],
+  ['a length of 4 GiB', Buffer.of(0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f)],
 ];

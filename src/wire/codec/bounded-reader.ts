@@ -31,7 +31,7 @@ export class BoundedReader {
   /** Skips the next `count` bytes, and returns the position at which they begin. */
   skip(count: number): number {
     const { at } = this;
-    if (count > this.end - at) throw this.corrupt('ends too early');
+    if (count > this.end - at) throw this.corrupt('is truncated');
     this.at = at + count;
     return at;
   }
@@ -63,7 +63,7 @@ export class BoundedReader {
     return this.bytes.toString('utf8', start, start + length);
   }
 
-  /** An error that says what is wrong with the bytes. */
+  /** A `corrupt` error that describes the problem. */
   corrupt(problem: string): HubError {
     return new HubError('corrupt', `${this.what} ${problem}; run the same version of AgentHub everywhere`);
   }

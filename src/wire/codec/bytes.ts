@@ -1,4 +1,4 @@
-// The global of the same name is a getter, which is called at each use.
+// Imported because the global `Buffer` is a getter, which is called at each use.
 import { Buffer } from 'node:buffer';
 
 const text = new TextDecoder();
@@ -12,7 +12,7 @@ const KEPT = 1024 * 1024;
 /** Up to this length, encoding text here is faster than calling the runtime: 20 instead of 80 ns. */
 const SHORT = 64;
 
-/** A growing little-endian buffer that can be reused after its content has been taken. */
+/** A growable little-endian buffer, which can be reused after {@link take} or {@link clear}. */
 export class ByteWriter {
   private buffer: Buffer;
   private data: DataView;
@@ -29,7 +29,7 @@ export class ByteWriter {
     return this.buffer.length;
   }
 
-  /** Makes room for `bytes` more. */
+  /** Ensures capacity for `bytes` more bytes. */
   private room(bytes: number): void {
     const needed = this.length + bytes;
     if (needed > this.buffer.length) this.resize(Math.max(needed, this.buffer.length * 2));
@@ -143,7 +143,7 @@ export class ByteWriter {
     return count;
   }
 
-  /** Writes text at a position where there is enough room. Returns the number of bytes. */
+  /** Writes text at a position with enough capacity. Returns the number of bytes. */
   private put(value: string, at: number): number {
     const { buffer } = this;
     if (value.length > SHORT) return buffer.write(value, at);
@@ -223,13 +223,13 @@ export class ByteWriter {
     return copy;
   }
 
-  /** Empties the writer. If its buffer has more than `most` bytes, their memory is given back. */
+  /** Empties the writer. A buffer larger than `maxBytes` is released. */
   clear(most = KEPT): void {
     this.length = 0;
     if (this.buffer.length > most) this.resize(INITIAL);
   }
 
-  /** Gives back the memory of its buffer, if most of that is not needed for what it holds. */
+  /** Shrinks the buffer if it is less than a quarter full. */
   trim(): void {
     if (this.buffer.length > Math.max(INITIAL, 4 * this.length)) this.resize(Math.max(INITIAL, this.length));
   }
@@ -294,14 +294,14 @@ export class ByteReader {
 
   /** A view of the next `count` bytes. */
   take(count: number): Buffer {
-    if (count > this.bytes.length - this.at) throw new RangeError('the record ends too early');
+    if (count > this.bytes.length - this.at) throw new RangeError('the record is truncated');
     return this.bytes.subarray(this.at, (this.at += count));
   }
 }
 
 /** Copies `from[start, end)` to `to[at, …)`. */
 export function copyBytes(from: Uint8Array, start: number, end: number, to: Uint8Array, at: number): void {
-  // It takes any bytes, so nobody has to ask whether these are a Buffer.
+  // Buffer's `copy` works on any Uint8Array, which saves a type check.
   (Buffer.prototype as Buffer).copy.call(from, to, at, start, end);
 }
 
@@ -312,7 +312,7 @@ export function asBuffer(bytes: Uint8Array): Buffer {
 
 /** Decodes the UTF-8 text in `bytes[start, end)`. */
 export function textOf(bytes: Uint8Array, start: number, end: number): string {
-  if (end > bytes.length) throw new RangeError('the record ends too early');
+  if (end > bytes.length) throw new RangeError('the record is truncated');
   return Buffer.isBuffer(bytes)
     ? bytes.toString('utf8', start, end)
     : text.decode(bytes.subarray(start, end));

@@ -1,4 +1,4 @@
-/** A time in Unix milliseconds, as messages carry it. The clock gives fractions, which a `uint64` can't have. */
+/** Converts Unix milliseconds for a `uint64` field. The clock returns fractions. */
 export function milliseconds(time: number): bigint {
   return BigInt(Math.floor(time));
 }

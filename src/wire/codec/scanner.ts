@@ -3,7 +3,7 @@ import { HubError } from '../../std/errors.ts';
 
 /** The highest number that a field can have. */
 const MAX_FIELD = 2 ** 29 - 1;
-/** Keys and lengths have 32 bits, and other decoders refuse longer ones. */
+/** Keys and lengths have 32 bits, and other decoders refuse longer varints. */
 const SHORT_BYTES = 5;
 
 /** Shared, because allocating even an empty array would cost more than the rest of a scanner. */
@@ -35,7 +35,7 @@ export class Scanner {
     this.end = end;
   }
 
-  /** Lets go of the message, so that its memory is not kept until the next one. */
+  /** Releases the message, so that it can be garbage-collected before the next {@link open}. */
   close(): void {
     this.open(NOTHING, 0, 0);
   }
@@ -111,7 +111,7 @@ export class Scanner {
       if (this.at >= this.end) throw malformed('the message ends in the middle of a number');
       const byte = bytes[this.at++]!;
       value += (byte & 127) * scale;
-      // The tenth byte has the last of 64 bits.
+      // The tenth byte holds only the 64th bit.
       if (byte < (count === 9 ? 2 : 128)) return value;
       scale *= 128;
     }

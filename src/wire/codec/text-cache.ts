@@ -1,35 +1,36 @@
 import { fnv1a, fnv1aText } from '../../std/hash/fnv1a.ts';
 import { textOf } from './bytes.ts';
 
-/** The initial number of places. */
+/** The initial number of slots. */
 const FIRST = 1024;
-/** In how many places, side by side, a text may be. With only two, many would push each other out. */
+/** The associativity: the number of slots that a string may occupy. With only two, evictions would be frequent. */
 const WAYS = 8;
 
 /**
- * A cache of short texts, found by their bytes. Whoever shares it gets the same string for the same name: JavaScript has
- * already computed its hash, and compares it by its address. Names need not be decoded or checked again.
+ * A set-associative cache that interns short strings by their UTF-8 bytes. All users get the same string instance for a
+ * name, so the engine has already hashed it and can compare it by address, and the name need not be decoded or
+ * validated again.
  *
- * If all places for a text are taken, it replaces another one. So no choice of names makes a search long. The cache grows
- * as needed.
+ * If all slots for a string are occupied, one is evicted, so no choice of names makes a lookup slow. The cache grows as
+ * needed.
  */
 export class TextCache {
   private texts: (string | undefined)[];
-  /** The hashes of the texts, so that no other text need be looked at. */
+  /** The hashes of the strings, so that a lookup compares only likely matches. */
   private hashes: Uint32Array;
-  /** What {@link mark} has noted, by place. */
+  /** The bits that {@link mark} has set, by slot. */
   private marks: Uint8Array;
   private mask: number;
   private readonly places: number;
-  /** How many places are taken. */
+  /** The number of occupied slots. */
   private taken = 0;
   private usedMarks = 0;
-  /** Where the text is that was last found or added. */
+  /** The slot of the string that was last found or added. */
   private place = 0;
   /** FNV-1a-32 of the bytes that were last looked up. */
   hash = 0;
 
-  /** @param places the maximum number of places, a power of two, at least 2. Each takes 13 bytes, plus the text. */
+  /** @param maxSlots a power of two, at least 2. Each slot takes 13 bytes, plus its string. */
   constructor(places = 1_048_576) {
     const first = Math.min(places, FIRST);
     this.places = places;
@@ -53,11 +54,11 @@ export class TextCache {
     return undefined;
   }
 
-  /** Adds the text that the last {@link find} was looking for. */
+  /** Adds the string that the last {@link find} has missed. */
   private add(text: string): void {
     if (2 * this.taken > this.mask) this.grow();
     const { texts, hash } = this;
-    // What is not ASCII is never found by its bytes, but it may be here.
+    // `find` never matches a non-ASCII string, so it may already be in the cache.
     const isFor = (place: number): boolean => texts[place] === undefined || texts[place] === text;
     let way = 0;
     while (way < WAYS && !isFor((hash ^ way) & this.mask)) way++;
@@ -78,13 +79,13 @@ export class TextCache {
     return this.texts[this.place]!;
   }
 
-  /** The string that others get for this text. */
+  /** The interned instance of a string. */
   same(text: string): string {
     const bytes = Buffer.from(text);
     return this.get(bytes, 0, bytes.length);
   }
 
-  /** A new mark for texts. There can be eight. */
+  /** Allocates a bit for {@link mark}. There are eight. */
   newMark(): number {
     return 1 << this.usedMarks++;
   }
@@ -99,7 +100,7 @@ export class TextCache {
     return (this.marks[this.place]! & mark) !== 0;
   }
 
-  /** Doubles the number of places, if there may be more. */
+  /** Doubles the number of slots, up to the maximum. */
   private grow(): void {
     const { texts, marks, hash } = this;
     const places = Math.min(this.places, 2 * texts.length);

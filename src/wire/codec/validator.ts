@@ -3,8 +3,8 @@ import type { DescField, DescMessage } from '@bufbuild/protobuf';
 import { checkUtf8, malformed, Scanner } from './scanner.ts';
 
 /**
- * The maximum nesting of messages: what decoders in Python, Java and C++ take. Each level of JSON in a Struct takes
- * three.
+ * The maximum nesting depth of messages, which is the limit of the Python, Java and C++ decoders. Each level of JSON in
+ * a Struct takes three.
  */
 const MAX_DEPTH = 100;
 
@@ -21,8 +21,8 @@ type Rules = (Rule | undefined)[];
 
 /**
  * Checks whether bytes are a well-formed message of a given type, without decoding it: known fields have the right wire
- * types, text is UTF-8, and lengths are correct. This must be done before bytes are passed on unchanged, because a
- * malformed message would end the stream of everyone who receives it.
+ * types, text is UTF-8, and lengths are correct. This must be done before bytes are forwarded unchanged, because a
+ * malformed message would end the stream of every receiver.
  */
 export class MessageValidator {
   private readonly rules: Rules;
@@ -38,7 +38,7 @@ export class MessageValidator {
   }
 
   private walk(bytes: Uint8Array, start: number, end: number, rules: Rules, depth: number): void {
-    if (depth > MAX_DEPTH) throw malformed(`it has more than ${MAX_DEPTH} messages inside of each other`);
+    if (depth > MAX_DEPTH) throw malformed(`it is nested more than ${MAX_DEPTH} levels deep`);
     const scanner = (this.scanners[depth] ??= new Scanner());
     scanner.open(bytes, start, end);
     while (scanner.next()) {

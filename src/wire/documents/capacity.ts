@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { HubError } from '../../std/errors.ts';
 
-/** More than any broker can do. Larger figures must be wrong, and their sums would no longer be exact integers. */
+/** More than any broker can handle. Larger values must be wrong, and their sums would not be exact integers. */
 const MOST = 1e12;
 
 const count = z.int().nonnegative();
@@ -10,11 +10,9 @@ const share = z.number().min(0).max(1);
 
 const shard = {
   shard: count.describe('Number of the shard.'),
-  worker: count.min(1).optional().describe('Which worker has it, if the broker is several.'),
+  worker: count.min(1).optional().describe('The process that owns it, if the broker runs several.'),
   queued: count.describe('Tasks in its mailboxes that have not ended.'),
-  outbox: count
-    .optional()
-    .describe('Results, and tasks that live elsewhere now, on their way from it to other shards.'),
+  outbox: count.optional().describe('Results and migrating tasks in transit from it to other shards.'),
   bytes: count.describe('Bytes of these tasks.'),
   tasksPerSecond: amount.describe('Tasks accepted for it per second, averaged over about 10 s.'),
   busiestMailbox: z
@@ -26,43 +24,39 @@ const shard = {
 };
 
 const broker = {
-  broker: z.string().min(1).describe('Which broker this is; a restarted one is another.'),
+  broker: z.string().min(1).describe('Id of the broker, which changes with each restart.'),
   version: z.string().describe('Version of the broker.'),
   workers: count
     .min(1)
     .optional()
     .describe(
-      'Processes of which each is a broker of the cluster; the figures are those of all of them. Absent: 1.',
+      'Number of processes, each a broker of the cluster; the other values cover all of them. Absent: 1.',
     ),
   time: z
     .int()
     .positive()
-    .describe('When this was true, by the wall clock of the broker: ms since the Unix epoch.'),
+    .describe('Time of the measurement, by the wall clock of the broker: ms since the Unix epoch.'),
   activeAgents: count.max(MOST).describe('Agents that are connected.'),
   activeTasks: count.describe('Tasks that workers hold now.'),
   tasksPerSecond: amount.describe('Tasks accepted per second, averaged over about 10 s, like all rates.'),
   resultsPerSecond: amount.describe('Results accepted per second.'),
   progressPerSecond: amount.describe('Progress reports accepted per second.'),
-  messagesPerSecond: amount.describe('All of these together.'),
+  messagesPerSecond: amount.describe('Tasks, results and progress reports per second.'),
   cpu: amount.describe('CPU cores in use.'),
   memory: count.describe(
-    'Bytes of memory in use, and those to be kept for what another broker would leave, should it die.',
+    'Bytes of memory in use, plus headroom for the shards of another broker that fails.',
   ),
-  memoryHighWater: count.describe('Value of it above which publishes are refused.'),
+  memoryHighWater: count.describe('Value of `memory` above which publishes are refused.'),
   eventLoopUtilization: share.describe('Share of time that the event loop is busy.'),
   openConnections: count.describe('Open gRPC connections.'),
   backlog: count.describe('Tasks that wait although a worker of their mailbox has free credit.'),
-  oldestTaskAgeSeconds: amount.describe(
-    'How long the task that waits longest has been waiting; 0 if none waits.',
-  ),
-  draining: z.boolean().describe('Whether the broker is being emptied before it stops.'),
-  loadScore: share.describe('How busy the broker is, all in all: 0 idle, 1 full.'),
+  oldestTaskAgeSeconds: amount.describe('Age of the oldest waiting task; 0 if there is none.'),
+  draining: z.boolean().describe('Whether the broker is draining.'),
+  loadScore: share.describe('Overall load of the broker: 0 is idle, 1 is saturated.'),
   natsUser: z
     .string()
     .optional()
-    .describe(
-      'As whom it is logged in to NATS on all its connections: the public key of an nkey, or the name of the user.',
-    ),
+    .describe('The NATS user of all its connections: the public key of an NKey, or the user name.'),
 };
 
 const Strict = z.strictObject({ ...broker, shards: z.array(z.strictObject(shard)) });
@@ -80,7 +74,7 @@ export type Capacity = Readonly<z.output<typeof Strict>>;
 export function writeCapacity(capacity: Capacity): string {
   const result = Strict.safeParse(capacity);
   if (result.success) return JSON.stringify(result.data);
-  throw new HubError('internal', `the capacity document is wrong: ${faults(result.error)}`);
+  throw new HubError('internal', `cannot write an invalid capacity document: ${faults(result.error)}`);
 }
 
 /** The document for callers who may not list mailboxes. */
@@ -99,7 +93,7 @@ export function withoutMailboxNames(capacity: Capacity): Capacity {
 export function readCapacity(text: string): Capacity {
   const result = Tolerant.safeParse(parse(text));
   if (result.success) return result.data;
-  throw new HubError('invalid', `no capacity document: ${faults(result.error)}`, {
+  throw new HubError('invalid', `invalid capacity document: ${faults(result.error)}`, {
     field: result.error.issues[0]?.path.join('.') ?? '',
   });
 }
@@ -108,7 +102,7 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text) as unknown;
   } catch (cause) {
-    throw new HubError('invalid', 'no capacity document: it is no JSON', { cause });
+    throw new HubError('invalid', 'invalid capacity document: not JSON', { cause });
   }
 }
 

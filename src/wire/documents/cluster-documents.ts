@@ -6,8 +6,8 @@ import type { Pools } from '../../core/placement/pools.ts';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import { HubError } from '../../std/errors.ts';
 
-// Unknown properties are ignored, because the writer may be newer. Only placement rules are strict, because people
-// write them.
+// Unknown properties are ignored, because the writer may be newer. Only placement rules are strict, because users write
+// them.
 
 const count = z.int().nonnegative();
 const name = z.string().min(1);
@@ -29,7 +29,7 @@ const PoolsSchema = z
   .min(1)
   .readonly()
   .refine((pools) => pools.every(({ first }, at) => first === (at === 0 ? 0 : end(pools[at - 1]!))), {
-    message: 'the shards of each must stand right behind those of the one before',
+    message: 'the shards of each pool must directly follow those of the previous pool',
   });
 
 const RuleSchema = z.strictObject({
@@ -84,24 +84,24 @@ const HeartbeatSchema = z
 
 const WantSchema = z.object({ shard: count, by: name, revision: count }).readonly();
 
-/** What the store keeps about a broker. */
+/** A broker's membership entry in the cluster store. */
 export type MemberDocument = z.output<typeof MemberSchema>;
 
-/** What each broker regularly tells all others. */
+/** The message that each broker periodically broadcasts to the others. */
 export interface Heartbeat extends z.output<typeof HeartbeatSchema> {
-  /** Increases with every pulse of this broker. */
+  /** Increases with every heartbeat of this broker. */
   readonly n: number;
-  /** Whether the broker is stopping, so that others need not wait until they miss it. */
+  /** Whether the broker is stopping, so that the others need not wait for the failure timeout. */
   readonly leaving: boolean;
-  /** The shards that it serves, each with its epoch. */
+  /** The shards that the broker owns, each with its epoch. */
   readonly claims: readonly (readonly [shard: number, revision: number, counter: number])[];
 }
 
-/** A broker asks the one that serves a shard to hand it over. */
+/** A broker's request to the current owner of a shard to hand the shard over. */
 export interface Want extends z.output<typeof WantSchema> {
   /** The id of the broker that should own the shard. */
   readonly by: string;
-  /** The revision of the assignment that says so. */
+  /** The revision of the assignment that names the new owner. */
   readonly revision: number;
 }
 
@@ -112,7 +112,7 @@ export function writeMember(member: MemberDocument): string {
 
 /** @throws HubError `invalid` if the text is not the document of a broker. */
 export function readMember(text: string): MemberDocument {
-  return read('document of a member', MemberSchema, text);
+  return read('member document', MemberSchema, text);
 }
 
 /** Writes the assignment as JSON. */
@@ -147,24 +147,24 @@ export function readPlacement(text: string): PlacementRules {
   return rules;
 }
 
-/** Writes a pulse for the bus, as JSON. */
+/** Writes a heartbeat for the bus, as JSON. */
 export function writePulse(pulse: Heartbeat): Buffer {
   return Buffer.from(JSON.stringify(pulse));
 }
 
-/** @throws HubError `invalid` if the bytes are not a pulse. */
+/** @throws HubError `invalid` if the bytes are not a heartbeat. */
 export function readPulse(bytes: Buffer): Heartbeat {
-  return read('pulse', HeartbeatSchema, bytes.toString('utf8'));
+  return read('heartbeat', HeartbeatSchema, bytes.toString('utf8'));
 }
 
-/** Writes a want for the bus, as JSON. */
+/** Writes a handover request for the bus, as JSON. */
 export function writeWant(want: Want): Buffer {
   return Buffer.from(JSON.stringify(want));
 }
 
-/** @throws HubError `invalid` if the bytes are not a want. */
+/** @throws HubError `invalid` if the bytes are not a handover request. */
 export function readWant(bytes: Buffer): Want {
-  return read('want', WantSchema, bytes.toString('utf8'));
+  return read('handover request', WantSchema, bytes.toString('utf8'));
 }
 
 function end({ first, shards }: { readonly first: number; readonly shards: number }): number {
@@ -175,15 +175,19 @@ function read<T>(what: string, schema: z.ZodType<T>, text: string): T {
   const result = schema.safeParse(parse(what, text));
   if (result.success) return result.data;
   const [first] = result.error.issues;
-  throw new HubError('invalid', `no ${what}: ${first?.path.join('.') || 'document'}: ${first?.message}`, {
-    field: first?.path.join('.') ?? '',
-  });
+  throw new HubError(
+    'invalid',
+    `invalid ${what}: ${first?.path.join('.') || 'document'}: ${first?.message}`,
+    {
+      field: first?.path.join('.') ?? '',
+    },
+  );
 }
 
 function parse(what: string, text: string): unknown {
   try {
     return JSON.parse(text) as unknown;
   } catch (cause) {
-    throw new HubError('invalid', `no ${what}: it is no JSON`, { cause });
+    throw new HubError('invalid', `invalid ${what}: not JSON`, { cause });
   }
 }

@@ -34,13 +34,15 @@ export function readPlacementDocument(text: string): PlacementDocument {
   try {
     value = JSON.parse(text);
   } catch (cause) {
-    throw new HubError('invalid', 'no placement document: it is no JSON', { cause });
+    throw new HubError('invalid', 'invalid placement document: not JSON', { cause });
   }
   const result = DocumentSchema.safeParse(value);
   if (!result.success) {
     const [issue] = result.error.issues;
     const at = issue?.path.join('.') ?? '';
-    throw new HubError('invalid', `no placement document: ${at}: ${issue?.message ?? ''}`, { field: at });
+    throw new HubError('invalid', `invalid placement document: ${at}: ${issue?.message ?? ''}`, {
+      field: at,
+    });
   }
   const { pools, version, defaultPool, rules } = result.data;
   return { ...readPlacement(JSON.stringify({ version, defaultPool, rules })), pools };

@@ -75,7 +75,7 @@ export class PublishWriter extends BatchWriter {
     super((4 << 3) | 2);
   }
 
-  /** Adds a task. If it takes more than `most` bytes, it is left out, and the result is false. */
+  /** Adds a task. Returns false, without adding it, if it is larger than `maxBytes`. */
   add(task: TaskFields, most = Infinity): boolean {
     const { writer } = this;
     this.next();
@@ -90,8 +90,8 @@ export class PublishWriter extends BatchWriter {
 }
 
 /**
- * A copy of a batch from a {@link PublishWriter} with `Publish.check_duplicates` set. The original stays as it is, for
- * sending it again.
+ * A copy of a batch from a {@link PublishWriter} with `Publish.check_duplicates` set. The original is unchanged, so
+ * that it can be resent.
  */
 export function withDuplicateChecks(batch: Buffer, indexes: readonly number[]): Buffer {
   const writer = new ByteWriter(batch.length + 3 * indexes.length + 16);

@@ -45,12 +45,12 @@ const Field = {
 } as const;
 
 /**
- * The most items that can be in a batch at all, and parts in a frame. Millions of empty ones fit into a frame, and each
- * would get a refusal of its own.
+ * The hard limit on items in a batch, and on parts in a frame. Millions of empty items fit into a frame, and each would
+ * get its own refusal.
  */
 const MOST_ITEMS = 2 ** 17;
 
-/** Two numbers for each of the first items. */
+/** The initial capacity of {@link Ranges}, at two numbers per item. */
 const FEW = 256;
 
 /** The positions of a batch's items in its frame. */
@@ -59,7 +59,7 @@ export class Ranges {
   /** The number of items. */
   count = 0;
 
-  /** Removes all items, and gives back the memory of many. */
+  /** Removes all items, and shrinks the array to its initial capacity. */
   clear(): void {
     this.count = 0;
     if (this.list.length > FEW) this.list = new Uint32Array(FEW);
@@ -78,7 +78,7 @@ export class Ranges {
     this.count++;
   }
 
-  /** The size of the part of the frame that has all items. */
+  /** The distance in bytes from the start of the first item to the end of the last. */
   get bytes(): number {
     return this.count === 0 ? 0 : this.end(this.count - 1) - this.start(0);
   }
@@ -146,7 +146,7 @@ export class ClientFrameReader {
           control(frame.field, bytes.subarray(frame.start, frame.stop), visitor);
       }
     }
-    // The connection's next frame may be long in coming.
+    // Release the frame, because the connection may be idle for a long time.
     frame.close();
     this.inner.close();
   }
@@ -233,7 +233,7 @@ function control(field: number, bytes: Uint8Array, visitor: ClientFrameVisitor):
   }
 }
 
-/** What a worker says about the task that it holds. */
+/** The cases of the `verdict` oneof in a settlement. */
 export const Verdict = { completed: 0, failed: 1, released: 2 } as const;
 
 /** Reads serialized `agenthub.v1.Settlement`s. A single object is reused for all of them. */
@@ -250,7 +250,7 @@ export class SettlementScan {
   stackStart = 0;
   stackEnd = 0;
   retryable = false;
-  /** The minimum time before a failed or released task is delivered again; 0 for the usual one. */
+  /** The minimum time before a failed or released task is delivered again; 0 for the default. */
   retryAfterMs = 0;
   /** The positions of the result's headers, as serialized entries. */
   readonly headers = new Ranges();
@@ -354,7 +354,7 @@ export function encodeFrame(frame: MessageInitShape<typeof ClientFrameSchema>): 
   return asBuffer(toBinary(ClientFrameSchema, create(ClientFrameSchema, frame)));
 }
 
-/** The value of a `uint32` field. Clients may send more than fits, such as a negative number, which then is 0. */
+/** The value of a `uint32` field, or 0 if it is out of range, as for a negative number. */
 function uint32(value: number): number {
   return value <= 0xffffffff ? value : 0;
 }

@@ -1,14 +1,14 @@
 import type { LeaseName } from './lease.ts';
 
-/** What {@link Delivery.bytes} are when there is nothing to deliver. */
+/** The value of {@link Delivery.bytes} when there is nothing to deliver. */
 export const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 /**
- * A task or a result on its way to a client, serialized in `bytes[start, end)`. Whoever is given one may change it, but
- * must not keep it: the object is used again for the next one.
+ * A task or a result for a client, serialized in `bytes[start, end)`. The receiver may modify the object, but must not
+ * keep it, because it is reused for the next delivery.
  */
 export class Delivery {
-  /** The client's number for the attachment that it goes through. */
+  /** The client's number for the attachment that receives the delivery. */
   attachment = 0;
   /** Absent for copies to listeners. */
   lease: LeaseName | undefined;

@@ -2,19 +2,18 @@ import { indexOf, orderOf, sequenceOf } from '../../core/shard/task-table.ts';
 import { HubError } from '../../std/errors.ts';
 
 /**
- * The size of a lease's name, which is opaque to clients: `u16 shard | u16 index | u32 tag | u48 sequence | u16
- * delivery | u32 epoch | u32 slot`, little-endian. The slot is only a hint that tells the broker that issued the lease
- * where to look first.
+ * The size of a lease id, which is opaque to clients: `u16 shard | u16 index | u32 tag | u48 sequence | u16 delivery |
+ * u32 epoch | u32 slot`, little-endian. The slot is only a hint that saves the issuing broker a lookup.
  */
 export const LEASE_BYTES = 24;
 
 /**
- * Added to the slot if the task is a suspect, see `broker/owner/trials.ts`. Brokers of the first version take such a slot
- * for an outdated one.
+ * Added to the slot if the task is a suspect, see `broker/owner/poison-detector.ts`. Brokers that don't know this bit
+ * treat the slot as a stale hint.
  */
 export const SUSPECT_SLOT = 0x8000_0000;
 
-/** A lease as it was read. A single object is reused for all of them. */
+/** A decoded lease id. A single object is reused for all leases. */
 export class Lease {
   shard = 0;
   order = 0;
@@ -41,7 +40,7 @@ export class Lease {
   }
 }
 
-/** The fields that name a lease. */
+/** The fields that identify a lease. */
 export interface LeaseName {
   readonly shard: number;
   readonly order: number;
@@ -76,7 +75,7 @@ export function leaseBytes(lease: LeaseName): Buffer {
   return bytes;
 }
 
-/** What the lease contributes to `Heartbeat.hash`: the exclusive or of its first four words. */
+/** The lease's contribution to `Heartbeat.hash`: the XOR of its first four words. */
 export function leaseHash(shard: number, order: number, tag: number, delivery: number): number {
   const sequence = sequenceOf(order);
   const first = shard | (indexOf(order) << 16);

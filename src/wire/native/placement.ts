@@ -18,7 +18,7 @@ export function writeRules({ version, defaultPool, rules }: PlacementRules) {
   return { version: BigInt(version), defaultPool, rules: rules.map(writeRule) };
 }
 
-/** @throws HubError `invalid` if the rules don't make sense, naming the property. */
+/** @throws HubError `invalid` if the rules are invalid, naming the property. */
 export function readRules({ version, defaultPool, rules }: RulesMessage): PlacementRules {
   const read = {
     version: Number(version),

@@ -4,7 +4,7 @@ import type { Ranges } from './client-frame.ts';
 import { varintSize } from './client-frame.ts';
 import type { ResultFieldsScan } from './task-scan.ts';
 
-/** What a result says, apart from the payload and the fields that it repeats from its task. */
+/** The fields of a result that describe its outcome: all except the payload and the fields copied from the task. */
 export interface ResultEnding {
   readonly to: string;
   /** An `agenthub.v1.Outcome`. */
@@ -16,7 +16,7 @@ export interface ResultEnding {
   readonly finishedAtMs: number;
 }
 
-/** What a result says, apart from the payload. */
+/** All fields of a result except the payload. */
 export interface ResultFacts extends ResultEnding {
   readonly taskId: string;
   readonly type: string;
@@ -24,7 +24,7 @@ export interface ResultFacts extends ResultEnding {
   readonly contextId: string;
 }
 
-/** A worker's answer, given by its positions in the bytes of its frame. */
+/** A worker's output, as positions in the bytes of its frame. */
 export interface ResultPayload {
   readonly bytes: Uint8Array;
   readonly payloadStart: number;
@@ -39,8 +39,8 @@ export interface ResultPayload {
 const TEXT = /^(text\/|$)|json/i;
 
 /**
- * The size of an answer in bytes: payload, content type and headers. Each header counts with its tag and length, because
- * there can be millions of tiny ones, and the log refuses too large a record.
+ * The size of a worker's output in bytes: payload, content type and headers. Each header counts with its tag and
+ * length, because there can be millions of tiny headers, and the log refuses oversized records.
  */
 export function answerBytes(answer: Omit<ResultPayload, 'bytes'>): number {
   const { payloadStart, payloadEnd, contentTypeStart, contentTypeEnd, headers } = answer;
@@ -52,7 +52,7 @@ export function answerBytes(answer: Omit<ResultPayload, 'bytes'>): number {
   return bytes;
 }
 
-/** The payload of an answer if it is text, otherwise ''. */
+/** The payload if it is text, otherwise ''. */
 export function answerText(answer: ResultPayload): string {
   const { bytes, payloadStart, payloadEnd, contentTypeStart, contentTypeEnd } = answer;
   if (!TEXT.test(textOf(bytes, contentTypeStart, contentTypeEnd))) return '';

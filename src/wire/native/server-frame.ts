@@ -26,7 +26,7 @@ export class ServerFrameWriter {
     return this.writer.length;
   }
 
-  /** The memory that it has, in bytes. */
+  /** The size of the buffer, in bytes. */
   get capacity(): number {
     return this.writer.capacity;
   }
@@ -110,7 +110,7 @@ export class ServerFrameWriter {
     this.delivered = 0;
   }
 
-  /** Gives back memory that it is far from needing. */
+  /** Shrinks the buffer if it is mostly unused. */
   trim(): void {
     this.writer.trim();
   }
@@ -137,7 +137,7 @@ export interface ServerFrameVisitor {
   control(frame: ServerFrame): void;
 }
 
-/** A delivery as it was read. */
+/** The fields of a scanned delivery. */
 export class DeliveryScan {
   bytes: Uint8Array = new Uint8Array(0);
   attachment = 0;

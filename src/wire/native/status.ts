@@ -11,11 +11,13 @@ const Trailer = {
   field: 'agenthub-field',
   limit: 'agenthub-limit',
   retryAfter: 'agenthub-retry-after-ms',
-  /** Tells gRPC's own retries when to try again (https://github.com/grpc/proposal/blob/master/A6-client-retries.md). */
+  /**
+   * The retry delay for gRPC's built-in retries (https://github.com/grpc/proposal/blob/master/A6-client-retries.md).
+   */
   pushback: 'grpc-retry-pushback-ms',
 } as const;
 
-/** Messages are sent in a header, and peers refuse long ones. */
+/** Status messages are sent in a trailer, whose size peers limit. */
 const MAX_MESSAGE = 1024;
 
 const BY_STATUS = new Map<number, ErrorCode>(
@@ -41,8 +43,8 @@ export function statusOf(error: unknown): StatusObject {
 /**
  * The error for a status that a server returned: the inverse of {@link statusOf}.
  *
- * A proxy that has no broker for the moment answers with HTTP 404, for example, which gRPC takes for a refusal. But only
- * a broker can refuse anything for good.
+ * A proxy without a healthy backend may respond with HTTP 404, for example, which gRPC maps to a permanent error. Such
+ * a status becomes `unavailable`, because only a broker can refuse a call permanently.
  */
 export function errorOf(
   status: Pick<StatusObject, 'code' | 'details'> & { readonly metadata?: Metadata },
@@ -63,7 +65,7 @@ export function errorOf(
   });
 }
 
-/** The answer for item `index` of a batch that was refused. */
+/** The `Refusal` for item `index` of a batch. */
 export function refusalOf(index: number, error: HubError): Refusal {
   return create(RefusalSchema, {
     index,

@@ -46,10 +46,10 @@ export function priorityOf(level: number): Priority {
 }
 
 /**
- * Reads those fields of a serialized `agenthub.v1.Task` that the broker needs, but never the payload.
+ * Reads the fields of a serialized `agenthub.v1.Task` that the broker needs, but never the payload.
  *
- * A single object is reused for all tasks. It remembers texts that it has checked, which saves most of the work when a
- * batch goes to one mailbox.
+ * A single object is reused for all tasks. It caches the names that it has validated, which saves most of the work when
+ * a batch goes to one mailbox.
  */
 export class TaskScan {
   mailbox = '';
@@ -58,9 +58,9 @@ export class TaskScan {
   readonly head = entryHead(Kind.task, 1);
   /** Milliseconds to wait after the task was accepted. */
   delay = 0;
-  /** Milliseconds after it was accepted until it expires; 0: {@link head} says when. */
+  /** Milliseconds from acceptance until the task expires; 0: the deadline in {@link head} applies. */
   ttl = 0;
-  /** Only of a schedule. Not checked yet, see `checkRepeat`. */
+  /** Set only for a schedule. Not validated here, see `checkRepeat`. */
   repeat: Repeat = NEVER;
   /** FNV-1a-32 of the mailbox, which determines its shard. */
   mailboxHash = 0;
@@ -77,7 +77,7 @@ export class TaskScan {
 
   /**
    * @param key the log's key for hashing ids.
-   * @param known shares its texts with others that read them.
+   * @param cache interns names, and may be shared with other readers.
    * @param qualified whether names include their namespace, as inside the cluster. Otherwise they must not.
    */
   constructor(key: IdKey, known: TextCache, qualified = false) {
@@ -232,12 +232,12 @@ export class TaskScan {
     head.hash[0] = head.hash[0]! ^ this.mailboxHash;
   }
 
-  /** Makes the task a schedule, if what else it says allows that. */
+  /** Marks the task as a schedule. Throws if its other fields are incompatible with that. */
   private checkSchedule(): void {
     const { head } = this;
-    if (head.kind === Kind.broadcast) throw bad('task.repeat', 'is not possible for a task to everybody');
+    if (head.kind === Kind.broadcast) throw bad('task.repeat', 'is not possible for a broadcast');
     if (head.deadline > 0)
-      throw bad('task.deadline_ms', 'is not possible with repeat; ttl_ms is, for each run');
+      throw bad('task.deadline_ms', 'is not possible with repeat; use ttl_ms, which applies to each run');
     if (head.notBefore > 0) throw bad('task.not_before_ms', 'is not possible with repeat');
     if (this.delay > 0) throw bad('task.delay_ms', 'is not possible with repeat');
     if (this.idEnd - this.idStart > MAX_SCHEDULE_ID_BYTES)
@@ -248,7 +248,7 @@ export class TaskScan {
 
 const NEVER: Repeat = { cron: '', timeZone: '' };
 
-/** Reads an `agenthub.v1.Repeat`. What it does not say is as `before`: in protobuf, repeated messages are merged. */
+/** Reads an `agenthub.v1.Repeat`. Absent fields come from `before`, because protobuf merges repeated occurrences. */
 function readRepeat(
   scanner: Scanner,
   bytes: Uint8Array,
@@ -270,20 +270,20 @@ function readRepeat(
   return { cron, timeZone };
 }
 
-/** The id of a schedule leaves room for the time that the ids of its runs have in addition. */
+/** Leaves room for the timestamp that is appended to the id of each run. */
 const MAX_SCHEDULE_ID_BYTES = 200;
 
-/** The task that a schedule makes: the same, with this id, and once. */
+/** The task for one run of a schedule: a copy with the given id, and without `repeat`. */
 export function runOf(schedule: Uint8Array, id: string): Buffer {
   return withId(...whole(without(schedule, [TaskField.id, TaskField.repeat])), id);
 }
 
-/** Whether two schedules say the same, whoever has published them in whatever trace. */
+/** Whether two schedules are equal, ignoring their trace context. */
 export function isSameSchedule(one: Uint8Array, other: Uint8Array): boolean {
   return without(one, []).equals(without(other, []));
 }
 
-/** The task without these fields, and without the trace in which it was published. */
+/** The task without the given fields, and without its trace context. */
 function without(task: Uint8Array, fields: readonly number[]): Buffer {
   const scanner = new Scanner();
   const writer = new ByteWriter(task.length);
@@ -321,7 +321,7 @@ export function rehashed(word: number, from: string, to: string): number {
   return (word ^ fnv1aText(from) ^ fnv1aText(to)) >>> 0;
 }
 
-/** The fields of a task that are rarely needed: when it fails or ends, or when somebody looks at it. */
+/** The fields of a task that are needed only when it fails, ends or is inspected. */
 export interface TaskFields {
   readonly id: string;
   readonly to: string;
@@ -332,7 +332,7 @@ export interface TaskFields {
   readonly maxRunMs: number;
   readonly contextId: string;
   readonly contentType: string;
-  /** Only of a schedule. */
+  /** Set only for a schedule. */
   readonly repeat: Repeat | undefined;
   readonly ttlMs: number;
 }
@@ -422,7 +422,7 @@ export class ResultFieldsScan {
   }
 }
 
-/** Appends an id to a task that was published without one. In protobuf, the last value of a field counts. */
+/** Appends an id to a task that was published without one. In protobuf, the last value of a field wins. */
 export function withId(task: Uint8Array, start: number, end: number, id: string): Buffer {
   const writer = new ByteWriter(end - start + id.length + 4);
   writer.bytes(task, start, end);
@@ -436,7 +436,7 @@ function writeId(writer: ByteWriter, id: string): void {
   writer.utf8(id);
 }
 
-/** Checks the texts of a field, and remembers the valid ones. */
+/** Validates the strings of a field, and caches which are valid. */
 export class CheckedText {
   text = '';
   /** FNV-1a-32 of the text. */
@@ -481,7 +481,7 @@ export function checkAddress(mailbox: string, field: string): void {
   }
 }
 
-/** The last moment that a Date can hold, in Unix milliseconds. */
+/** The latest time that a Date can hold, in Unix milliseconds. */
 export const LAST_MS = 8.64e15;
 
 function time(value: number, field: string, advice = 'must be Unix milliseconds'): number {

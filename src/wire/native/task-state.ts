@@ -9,7 +9,7 @@ const ENDED: Record<number, TaskState> = {
   [Outcome.delivered]: TaskState.DELIVERED,
 };
 
-/** The state that a remembered outcome stands for. */
+/** The task state for the recorded outcome of a finished task. */
 export function endedState(outcome: number): TaskState {
   return ENDED[outcome] ?? TaskState.FINISHED;
 }

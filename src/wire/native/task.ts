@@ -32,7 +32,7 @@ export interface TaskFields {
   readonly repeat?: Repeat | undefined;
 }
 
-/** A task as its receiver sees it: once. The payload is a view of the original bytes. */
+/** A task as it is delivered, which never has `repeat`. The payload is a view of the original bytes. */
 export interface ReadTaskFields extends Omit<TaskFields, 'repeat'> {
   readonly headers: Readonly<Record<string, string>>;
   readonly payload: Uint8Array;

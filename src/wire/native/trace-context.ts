@@ -44,14 +44,14 @@ export function traceHeaders({ traceId, spanId, sampled, state }: TraceContext):
 }
 
 /**
- * Whether tasks in `bytes[start, end)` may name a span. Most don't, and this check is much cheaper than reading them
- * all.
+ * Whether tasks in `bytes[start, end)` may have a trace context. Most don't, and this check is much cheaper than
+ * reading them all.
  */
 export function mayNameSpans(bytes: Uint8Array, start: number, end: number): boolean {
   return asBuffer(bytes).subarray(start, end).includes(TRACEPARENT, 0, 'latin1');
 }
 
-/** Whether the task in `bytes[start, end)` may name a span that is being recorded. This is an equally quick guess. */
+/** Whether the task in `bytes[start, end)` may belong to a sampled trace. This is an equally cheap heuristic. */
 export function mayBeKept(bytes: Uint8Array, start: number, end: number): boolean {
   const task = asBuffer(bytes).subarray(start, end);
   const at = task.indexOf(TRACEPARENT, 0, 'latin1');
@@ -111,7 +111,7 @@ export class TracedTaskReader {
   }
 }
 
-/** Appends the headers for a context to a serialized task. In protobuf, the last value of a key counts. */
+/** Appends the headers for a context to a serialized task. In protobuf, the last value of a key wins. */
 export function writeContext(writer: ByteWriter, context: TraceContext): void {
   writeHeaders(writer, HEADERS_KEY, traceHeaders(context));
 }
@@ -123,8 +123,8 @@ const HEADERS_KEY = (HEADERS << 3) | 2;
 const TYPES = 200;
 
 /**
- * Names spans: `publish task:summarize`. There must be few names, so that tools can aggregate them. All task types
- * after the first `most` are therefore called `other`.
+ * Builds span names such as `publish task:summarize`. Their cardinality must stay low, so that tools can aggregate
+ * them, so all task types after the first `maxTypes` are called `other`.
  */
 export class SpanNames {
   private readonly types = new Set<string>();

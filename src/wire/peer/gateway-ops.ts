@@ -3,9 +3,9 @@ import type { Lease, LeaseName } from '../native/lease.ts';
 import { OpsReader, OpsWriter } from './ops.ts';
 
 /**
- * What an edge tells an owner about its sessions: a sequence of operations. Each is a code (`u8`), followed by the
- * fields in the order of the arguments, little-endian. Texts and embedded messages are preceded by their length, lists
- * by their count, in 32 bits.
+ * The operations that a gateway broker sends to an owner about its sessions. Each is a code (`u8`), followed by the
+ * fields in the order of the arguments, little-endian. Strings and embedded messages are preceded by their length,
+ * lists by their count, in 32 bits.
  */
 const Op = {
   session: 1,
@@ -23,12 +23,12 @@ const Op = {
   moved: 13,
 } as const;
 
-/** A session's attachment to a mailbox, as the mailbox's owner needs to know it. */
+/** A session's attachment to a mailbox, as it is sent to the mailbox's owner. */
 export interface RelayedAttachment {
   /** The number that the client gave it. */
   readonly number: number;
   readonly mailbox: string;
-  /** The shard that the mailbox lives in, as far as the edge knows. */
+  /** The shard of the mailbox, according to the gateway broker's shard map. */
   readonly shard: number;
   readonly agent: string;
   readonly listener: boolean;
@@ -41,50 +41,50 @@ export interface RelayedAttachment {
   readonly attachedAt: number;
 }
 
-/** A session that an edge keeps. */
+/** A session at a gateway broker. */
 export interface RelayedSession {
   /** 16 hexadecimal digits. */
   readonly id: string;
   readonly incarnation: number;
-  /** What the client calls itself, for people. */
+  /** The client's name and version, for display. */
   readonly client: string;
 }
 
 /**
- * Receives what an edge says. `ref` is the number that the edge gave the session when it introduced it on this link.
- * Bytes and leases are valid only during the call.
+ * Receives the operations of a gateway broker. `ref` is the number that the gateway broker assigned to the session when
+ * it registered the session on this link. Bytes and leases are valid only during the call.
  */
 export interface EdgeVisitor {
-  /** Introduces a session that the edge keeps, as `ref`. Sent again when its client has reconnected. */
+  /** Registers a session as `ref`. Sent again when its client has reconnected. */
   session(ref: number, session: RelayedSession): void;
   attach(ref: number, attachment: RelayedAttachment): void;
   detach(ref: number, number: number): void;
-  /** The client wants another window; 0 means adaptive. */
+  /** Changes the window of an attachment; 0 means adaptive. */
   window(ref: number, number: number, window: number): void;
   /** Pauses deliveries to the session, or resumes them. */
   pause(ref: number, paused: boolean): void;
-  /** The edge has told the owner of that epoch everything it knows about the shard. */
+  /** The gateway broker has reported all its attachments and leases in the shard to the owner of that epoch. */
   reported(shard: number, revision: number, counter: number): void;
-  /** A serialized `agenthub.v1.Settlement` in `bytes[start, end)`. The answer repeats `call`. */
+  /** A serialized `agenthub.v1.Settlement` in `bytes[start, end)`. The response repeats `call`. */
   settle(ref: number, call: number, bytes: Buffer, start: number, end: number): void;
   /** Renews the time that the task may run; 0 means the task's own limit. */
   extend(ref: number, lease: Lease, runMs: number): void;
   /** A serialized `agenthub.v1.ProgressUpdate` in `bytes[start, end)`. */
   progress(ref: number, bytes: Buffer, start: number, end: number): void;
   /**
-   * Lists all leases that the session holds in that shard. Any other lease that the owner gave it never arrived. The
-   * owner answers with `OwnerVisitor.reconciled` and the same `call`.
+   * Lists all leases that the session holds in that shard. Any other lease that the owner has issued to the session
+   * never arrived. The owner responds with `OwnerVisitor.reconciled` and the same `call`.
    */
   reconcile(ref: number, shard: number, call: number, leases: readonly LeaseName[]): void;
   /** The session has received that many copies through a listener. */
   taken(ref: number, number: number, count: number): void;
-  /** The session won't come back. `counts`: it was lost; otherwise, it has handed back all its tasks. */
+  /** The session has ended. `counts`: it was lost; otherwise, it has released all its tasks. */
   gone(ref: number, counts: boolean): void;
-  /** The session has moved to another edge, which will introduce it. Until then it counts as lost. */
+  /** The session has moved to another gateway broker, which will register it. Until then it counts as lost. */
   moved(ref: number): void;
 }
 
-/** Writes what {@link EdgeVisitor} receives, directly into the outgoing bytes. */
+/** Writes the operations of {@link GatewayVisitor} directly into the outgoing bytes. */
 export class EdgeOps extends OpsWriter {
   session(ref: number, { id, incarnation, client }: RelayedSession): void {
     this.op(Op.session, ref);
@@ -190,10 +190,10 @@ export class EdgeOps extends OpsWriter {
   }
 }
 
-/** Reads what {@link EdgeOps} wrote. */
+/** Reads what {@link GatewayOps} wrote. */
 export class EdgeOpsReader extends OpsReader<EdgeVisitor> {
   constructor() {
-    super('what an edge broker says');
+    super('a message from a gateway broker');
   }
 
   protected next(code: number, to: EdgeVisitor): void {
@@ -231,7 +231,7 @@ export class EdgeOpsReader extends OpsReader<EdgeVisitor> {
       case Op.reconcile:
         return to.reconcile(reader.u32(), reader.u16(), reader.u32(), this.leases());
       case Op.gone:
-        // An earlier version says 2 if it blames a task of another broker.
+        // An earlier version sends 2 if it blames a task of another broker.
         return to.gone(reader.u32(), reader.u8() > 0);
       case Op.taken:
         return to.taken(reader.u32(), reader.u32(), reader.u32());

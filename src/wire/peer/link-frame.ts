@@ -14,16 +14,16 @@ export const LinkKind = { open: 1, opened: 2, data: 3, ack: 4, ping: 5, close: 6
 /** One of {@link LinkKind}. */
 export type LinkKind = (typeof LinkKind)[keyof typeof LinkKind];
 
-/** The role of a broker on a link: it keeps sessions, or it owns their mailboxes. Edges open links. */
+/** The role of a broker on a link: the gateway broker of sessions, which opens the link, or their mailboxes' owner. */
 export type LinkRole = 'edge' | 'owner';
 
-/** The name of a link: a random number chosen when the edge started, and the number of links it has opened since. */
+/** Identifies a link: a random number chosen when the gateway broker started, and its count of opened links. */
 export interface LinkName {
   readonly start: number;
   readonly number: number;
 }
 
-/** Writes the head of a message, which {@link setLinkCounts} completes. */
+/** Writes the header of a message, which {@link setLinkCounts} completes. */
 export function writeLinkHead(
   writer: ByteWriter,
   kind: LinkKind,
@@ -43,15 +43,15 @@ export function writeLinkHead(
 }
 
 /**
- * Sets the counters in the head at the beginning of `message`. `frame` is the number of this frame if it has data, or
- * else of the last one that had. `ack` is the number of the last frame that was received.
+ * Sets the counters in the header of `message`. `frame` is the number of this frame if it has data, or else of the last
+ * data frame. `ack` is the number of the last frame that was received.
  */
 export function setLinkCounts(message: Buffer, frame: number, ack: number): void {
   message.writeUIntLE(frame, FRAME_AT, 6);
   message.writeUIntLE(ack, ACK_AT, 6);
 }
 
-/** The head of a message as it was read. A single object is reused for all of them. */
+/** A decoded message header. A single object is reused for all messages. */
 export class LinkHead implements LinkName {
   kind: LinkKind = LinkKind.close;
   role: LinkRole = 'edge';

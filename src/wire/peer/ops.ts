@@ -10,7 +10,7 @@ export interface OpsSink {
   touch(): void;
 }
 
-/** Writes what brokers tell each other about sessions: a sequence of operations, each a code and its fields. */
+/** Writes the session relay protocol between brokers: a sequence of operations, each a code and its fields. */
 export class OpsWriter {
   protected readonly writer: ByteWriter;
   private readonly sink: OpsSink;

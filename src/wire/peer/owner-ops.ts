@@ -5,8 +5,8 @@ import type { Lease, LeaseName } from '../native/lease.ts';
 import { OpsReader, OpsWriter } from './ops.ts';
 
 /**
- * What an owner tells an edge: a sequence of operations. Each is a code (`u8`), followed by the fields in the order of
- * the arguments, little-endian. Texts and embedded messages are preceded by their length in 32 bits.
+ * The operations that an owner sends to a gateway broker. Each is a code (`u8`), followed by the fields in the order of
+ * the arguments, little-endian. Strings and embedded messages are preceded by their length in 32 bits.
  */
 const Op = {
   deliver: 1,
@@ -24,14 +24,14 @@ const Op = {
 const Flag = { lease: 1, result: 2 } as const;
 
 /**
- * Receives what an owner says. `ref` is the number that the edge gave the session. Bytes and leases are valid only
- * during the call.
+ * Receives the operations of an owner. `ref` is the number that the gateway broker assigned to the session. Bytes and
+ * leases are valid only during the call.
  */
 export interface OwnerVisitor {
   deliver(ref: number, delivery: Delivery): void;
   /**
-   * The owner has processed the session's list of its leases in that shard. Deliveries that it sent before this no
-   * longer count.
+   * The owner has processed the session's list of its leases in that shard. Deliveries that the owner sent before this
+   * are obsolete.
    */
   reconciled(ref: number, shard: number, call: number): void;
   /** The session's lease has ended. */
@@ -42,7 +42,7 @@ export interface OwnerVisitor {
   abort(ref: number, lease: Lease, reason: string): void;
   /** A serialized `agenthub.v1.Progress` in `bytes[start, end)`, about a task that the session's agent requested. */
   tell(ref: number, bytes: Buffer, start: number, end: number): void;
-  /** `count` settlements, beginning with the call `first`, have become as durable as the log makes them. */
+  /** `count` settlements, beginning with the call `first`, are committed to the log. */
   settled(first: number, count: number): void;
   /** The owner refused a settlement. */
   refused(call: number, error: HubError): void;
@@ -51,7 +51,7 @@ export interface OwnerVisitor {
   replaced(ref: number, incarnation: number): void;
 }
 
-/** Writes what {@link OwnerVisitor} receives, directly into the outgoing bytes. */
+/** Writes the operations of {@link OwnerVisitor} directly into the outgoing bytes. */
 export class OwnerOps extends OpsWriter {
   deliver(
     ref: number,
@@ -132,7 +132,7 @@ export class OwnerOpsReader extends OpsReader<OwnerVisitor> {
   private readonly delivery = new Delivery();
 
   constructor() {
-    super('what an owner broker says');
+    super('a message from an owner broker');
   }
 
   protected next(code: number, to: OwnerVisitor): void {

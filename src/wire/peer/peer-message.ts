@@ -4,34 +4,32 @@ import { readError, writeError } from './error-record.ts';
 import { BoundedReader } from '../codec/bounded-reader.ts';
 
 /**
- * The version of messages between brokers, which are little-endian. A question is `u8 version | u32 start | u32 call |
- * asker | question`, then the request. An answer is `u8 version | u32 start | u32 call | u8 failed`, then the error or
- * the response. Texts are preceded by their length in 32 bits.
+ * The version of RPC messages between brokers, which are little-endian. A request is `u8 version | u32 start | u32 call
+ * | caller | method`, then its body. A response is `u8 version | u32 start | u32 call | u8 failed`, then the error or
+ * its body. Strings are preceded by their length in 32 bits.
  */
 const VERSION = 1;
 
-/**
- * Identifies a question for its asker: a random number chosen when the asker started, and the number of the question.
- */
+/** Identifies an RPC at its caller: a random number chosen when the caller started, and a sequence number. */
 export interface Call {
   readonly start: number;
   readonly call: number;
 }
 
-/** A question from one broker to another. The request is a view of the message. */
+/** An RPC request from one broker to another. `request` is a view of the message. */
 export interface PeerQuestion extends Call {
   readonly asker: string;
   readonly question: string;
   readonly request: Buffer;
 }
 
-/** The answer to a question. The response is a view of the message, and empty if there is an error. */
+/** An RPC response. `response` is a view of the message, and empty if there is an error. */
 export interface PeerAnswer extends Call {
   readonly error: HubError | undefined;
   readonly response: Buffer;
 }
 
-/** Encodes a question. */
+/** Encodes an RPC request. */
 export function encodeQuestion(
   { start, call }: Call,
   asker: string,
@@ -46,7 +44,7 @@ export function encodeQuestion(
   return writer.take();
 }
 
-/** Encodes an answer. If there is an error, the response is left out. */
+/** Encodes an RPC response. If there is an error, the body is omitted. */
 export function encodeAnswer(
   { start, call }: Call,
   error: HubError | undefined,
@@ -60,9 +58,9 @@ export function encodeAnswer(
   return writer.take();
 }
 
-/** Decodes a question. @throws HubError `corrupt` if the message is not a question, or has another version. */
+/** Decodes an RPC request. @throws HubError `corrupt` if the message is malformed, or has another version. */
 export function decodeQuestion(message: Uint8Array): PeerQuestion {
-  const reader = open(message, 'a question');
+  const reader = open(message, 'an RPC request');
   return {
     start: reader.u32(),
     call: reader.u32(),
@@ -72,9 +70,9 @@ export function decodeQuestion(message: Uint8Array): PeerQuestion {
   };
 }
 
-/** Decodes an answer. @throws HubError `corrupt` if the message is not an answer, or has another version. */
+/** Decodes an RPC response. @throws HubError `corrupt` if the message is malformed, or has another version. */
 export function decodeAnswer(message: Uint8Array): PeerAnswer {
-  const reader = open(message, 'an answer');
+  const reader = open(message, 'an RPC response');
   const start = reader.u32();
   const call = reader.u32();
   const error = reader.u8() === 1 ? readError(reader) : undefined;
@@ -88,7 +86,7 @@ function begin(writer: ByteWriter, start: number, call: number): void {
 }
 
 function open(message: Uint8Array, what: string): BoundedReader {
-  const reader = new BoundedReader(`${what} of another broker`);
+  const reader = new BoundedReader(`${what} from another broker`);
   reader.open(message, 0, message.length);
   if (reader.u8() !== VERSION) throw reader.corrupt('has an unknown version');
   return reader;

@@ -1,13 +1,13 @@
 import { ByteWriter } from '../codec/bytes.ts';
 import { BoundedReader } from '../codec/bounded-reader.ts';
 
-/** A question or an answer between brokers, with the shards that it concerns. */
+/** The body of an RPC request or response between brokers, with the shards that it concerns. */
 export interface ShardQuestionParts {
   readonly shards: readonly number[];
   readonly body: Buffer;
 }
 
-/** Encodes it as `u16 count | u16 shard … | body`, little-endian. */
+/** Encodes a message as `u16 count | u16 shard … | body`, little-endian. */
 export function writeShardQuestion(shards: readonly number[], body: Uint8Array): Buffer {
   const writer = new ByteWriter(2 + 2 * shards.length + body.length);
   writer.u16(shards.length);
@@ -17,12 +17,12 @@ export function writeShardQuestion(shards: readonly number[], body: Uint8Array):
 }
 
 /**
- * The inverse of {@link writeShardQuestion}. The body is a view of `bytes`.
+ * The inverse of {@link writeShardMessage}. The body is a view of `bytes`.
  *
- * @throws HubError `corrupt` if the bytes end too early.
+ * @throws HubError `corrupt` if the bytes are truncated.
  */
 export function readShardQuestion(bytes: Buffer): ShardQuestionParts {
-  const reader = new BoundedReader('a question of another broker');
+  const reader = new BoundedReader('an RPC message from another broker');
   reader.open(bytes, 0, bytes.length);
   const shards: number[] = [];
   for (let left = reader.u16(); left > 0; left--) shards.push(reader.u16());

@@ -4,8 +4,8 @@ import type { ByteReader } from '../codec/bytes.ts';
 import { asBuffer, ByteWriter } from '../codec/bytes.ts';
 
 /**
- * The version of records with a schedule, which an older broker would deliver like a task. All others have version 1. A
- * record is written only when the level of the cluster is at least its version.
+ * The version of records with a schedule, which an older broker would deliver like a task. All other records have
+ * version 1. A record is written only when the cluster's feature level is at least its version.
  */
 export const SCHEDULE_VERSION = 2;
 /** The latest version of records that this code reads. */
@@ -39,7 +39,7 @@ export interface EntryHead {
   notBefore: number;
 }
 
-/** The head of an entry of which nothing else is known. */
+/** An entry head with defaults for all other fields. */
 export function entryHead(kind: number, priority: number, hash: Uint32Array = new Uint32Array(4)): EntryHead {
   return {
     kind,
@@ -59,14 +59,14 @@ export function resultHead(hash?: Uint32Array): EntryHead {
   return entryHead(Kind.result, 2, hash);
 }
 
-/** Encodes an entry without its names, which the record that it goes into fills in. */
+/** Encodes an entry without its name indexes, which the enclosing record fills in. */
 export function encodeEntry(head: EntryHead, body: Uint8Array): Buffer {
   const writer = new ByteWriter(ENTRY_HEADER + 16 + body.length);
   writeEntry(writer, 0, 0, head, body, 0, body.length);
   return writer.take();
 }
 
-/** Writes an entry with those numbers as names, and with the envelope in `body[start, end)`. */
+/** Writes an entry with the given name indexes, and with the envelope in `body[start, end)`. */
 export function writeEntry(
   writer: ByteWriter,
   mailbox: number,
@@ -88,7 +88,7 @@ export function beginEntry(writer: ByteWriter, mailbox: number, type: number, he
     (head.flags & ~(Flag.deadline | Flag.delay)) |
     (head.deadline > 0 ? Flag.deadline : 0) |
     (head.notBefore > 0 ? Flag.delay : 0);
-  // At once, instead of asking for room before each field.
+  // One capacity check for all fields.
   writer.claim(ENTRY_HEADER);
   const { view } = writer;
   const { hash } = head;
@@ -170,7 +170,7 @@ export function setEntryHash(record: Uint8Array, offset: number, hash: Uint32Arr
   hash.forEach((word, index) => writer.writeUInt32LE(word, offset + 12 + 4 * index));
 }
 
-/** The number of attempts after which the broker gives up on the task; 0 means the default. */
+/** The number of attempts after which the task is dead-lettered; 0 means the default. */
 export function entryMaxAttempts(record: Uint8Array, offset: number): number {
   return record[offset + 11]!;
 }
@@ -217,7 +217,7 @@ export class Entry {
     this.offset = offset;
     this.length = reader.u32At(offset);
     if (offset + this.length > reader.bytes.length || this.length < ENTRY_HEADER)
-      throw new RangeError('the entry ends too early');
+      throw new RangeError('the entry is truncated');
     this.mailbox = reader.u16At(offset + 4);
     this.type = reader.u16At(offset + 6);
     const { bytes } = reader;
@@ -240,7 +240,7 @@ export class Entry {
   }
 }
 
-/** The version that a record with this entry must have at least. */
+/** The minimum version of a record that contains this entry. */
 export function versionOf(entry: Uint8Array): number {
   const kind = entry[8] === Kind.moved ? entry[entryBodyStart(entry, 0)] : entry[8];
   return kind === Kind.schedule ? SCHEDULE_VERSION : 1;
@@ -256,14 +256,14 @@ export function unreadable(bytes: Uint8Array, kind: number): HubError {
   if (bytes[0] === kind && bytes[1]! > RECORD_VERSION) return tooNew();
   return new HubError(
     'corrupt',
-    `a record of kind ${bytes[0] ?? -1}, version ${bytes[1] ?? -1} is none of AgentHub`,
+    `a record of kind ${bytes[0] ?? -1}, version ${bytes[1] ?? -1} is not an AgentHub record`,
   );
 }
 
-/** The error for something that only a later version can have written. */
+/** The error for data that only a later version can have written. */
 export function tooNew(): HubError {
   return new HubError(
     'precondition',
-    'a later version of AgentHub has written here what this one does not understand, and would lose: run that one, or a later one',
+    'a later version of AgentHub has written data that this version does not understand, and would lose: run that version, or a later one',
   );
 }

@@ -19,7 +19,7 @@ const MAX_STACK_CHARS = 8192;
  * own. Release 0.1.0 knows only the error, and shows and keeps the whole text as that.
  */
 export function writeFailure({ error, executor, stack }: Failure): string {
-  // Otherwise an error message could pass for the other parts.
+  // Otherwise an error message could forge the other parts.
   const text = clipped(error).replaceAll(EXECUTOR, EXECUTOR.replace(SEPARATOR, ' '));
   if (executor === '' && stack === '') return text;
   const name = executor.slice(0, MAX_EXECUTOR_CHARS).replaceAll('\n', ' ');

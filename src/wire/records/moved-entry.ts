@@ -4,7 +4,7 @@ import { Kind } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { beginEntry, endEntry, entryBodyStart, entryHead, setEntryHash } from './entry.ts';
 
-/** What a task takes along when it moves to another shard, besides its entry. */
+/** The state that migrates with a task to another shard, besides its entry. */
 export interface MovedTask {
   readonly kind: number;
   readonly flags: number;
@@ -24,8 +24,8 @@ export interface MovedTask {
  * the hash of its id in the new mailbox.
  *
  * The task's own entry is preceded by `u8 kind | u8 flags | u8 attempts | u16 deliveries | f64 accepted | f64 not
- * before | f64 deadline | u8 reason of its death, counted from 1 (0: it is alive)`, and for a dead letter `text error |
- * f64 time`.
+ * before | f64 deadline | u8 dead-letter reason, counted from 1 (0: not a dead letter)`, and for a dead letter `text
+ * error | f64 time`.
  */
 export function movedEntry(task: MovedTask, hash: Uint32Array, entry: Uint8Array): Buffer {
   const writer = new ByteWriter(entry.length + 128);

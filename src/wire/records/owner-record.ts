@@ -26,7 +26,7 @@ const HEADER = 23;
 /** The record begins an epoch, so it was appended unconditionally. */
 const EPOCH_FLAG = 1;
 
-/** A parcel that is being written to the log. */
+/** An outbox message that is being written to the log. */
 export interface OutboxMessageFields {
   readonly destination: number;
   readonly number: number;
@@ -35,7 +35,7 @@ export interface OutboxMessageFields {
   readonly entry: Uint8Array;
 }
 
-/** A task that an owner writes again at the end of the log, with its bytes and its state. */
+/** A task that compaction copies to the end of the log, with its state. */
 export interface CopiedTask {
   readonly order: number;
   readonly tag: number;
@@ -55,11 +55,11 @@ export interface CopiedTask {
 }
 
 /**
- * The decisions of an owner. A task is named by its order and tag. The slot is where the writing owner had the task,
- * which saves a lookup if it is still there.
+ * The state transitions that an owner writes. A task is identified by its order and tag. The slot is the task's slot at
+ * the writing owner, which saves a lookup if it is still valid.
  */
 export interface OwnerOperations {
-  /** `resumes`: the session was lost with the task, and has come back. This is no new delivery. */
+  /** `resumes`: the session that was lost with the task has reconnected, so this is not a new delivery. */
   lease(session: string, order: number, tag: number, slot: number, resumes: boolean): void;
   /** The task has ended, with an outcome of `agenthub.v1.Outcome`. */
   finish(order: number, tag: number, slot: number, outcome: number): void;
@@ -103,16 +103,16 @@ export interface OwnerOperations {
   checkpoint(bytes: Uint8Array, number: number, count: number): void;
 }
 
-/** The size of a task's name in an operation: `u48 sequence | u16 index | u32 tag | u32 slot`. */
+/** The size of a task reference in an operation: `u48 sequence | u16 index | u32 tag | u32 slot`. */
 const REFERENCE_BYTES = 16;
 
 /**
- * The marks of a released task are in the two highest bits of its slot. The first version, which does not know them,
- * takes such a slot for an outdated one, and finds the task by its order.
+ * The marks of a released task are in the two highest bits of its slot. Brokers that don't know the marks treat the
+ * slot as a stale hint, and find the task by its order.
  */
 const MARKS_SHIFT = 24;
 const SLOT_MASK = 0x3fff_ffff;
-/** In the same way, the highest bit of the slot says that a lease resumes. */
+/** Likewise, the highest bit of the slot marks a lease that resumes. */
 const RESUMES = 0x8000_0000;
 
 const Op = {
@@ -134,17 +134,17 @@ const Op = {
   repeat: 15,
 } as const;
 
-/** Collects an owner's decisions into one record. */
+/** Collects an owner's operations into one record. */
 export class OwnerRecordWriter implements OwnerOperations {
   private readonly writer = new ByteWriter(16 * 1024);
-  /** The run of names that may still be extended: the position of its count, and what it is for. */
+  /** The run of task references that may still be extended: the position of its count, its operation and argument. */
   private runAt = 0;
   private runCode = 0;
   private runOf: string | number = '';
   private runCount = 0;
   /** The version that the record needs. */
   private version = 1;
-  /** The position of the entry of the parcel that is being written. */
+  /** The position of the entry of the outbox message that is being written. */
   private parcelAt = 0;
 
   constructor() {
@@ -285,7 +285,8 @@ export class OwnerRecordWriter implements OwnerOperations {
   }
 
   /**
-   * Begins a parcel. The caller writes the envelope of its entry to the returned writer, then calls {@link endPost}.
+   * Begins an outbox message. The caller writes the envelope of its entry to the returned writer, then calls {@link
+   * endPost}.
    */
   beginPost(destination: number, number: number, mailbox: string, type: string, head: EntryHead): ByteWriter {
     this.postHead(destination, number, mailbox, type);
@@ -357,7 +358,7 @@ export class OwnerRecordWriter implements OwnerOperations {
     this.writer.u8(code);
   }
 
-  /** Begins a run of names under a single operation. Returns false if the last run can be extended. */
+  /** Begins a run of task references under a single operation. Returns false if the last run can be extended. */
   private run(code: number, of: string | number): boolean {
     if (this.runCode === code && this.runOf === of) return false;
     this.runCode = code;
@@ -428,7 +429,7 @@ function readPart(reader: ByteReader, code: number): CheckpointPart {
 }
 
 /**
- * Calls `to` for each operation in the record, in order. Names of parcels that are in `known` need not be decoded.
+ * Calls `visitor` for each operation in the record, in order. `cache` interns the names in outbox messages.
  *
  * @throws HubError `precondition` at an unknown operation.
  */

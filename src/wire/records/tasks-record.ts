@@ -20,7 +20,7 @@ import type { TextCache } from '../codec/text-cache.ts';
  * names:   u16 length, UTF-8
  * groups:  u16 source shard | u16 first entry | u16 entries | f64 number of the first
  * ```
- * A group marks its entries as parcels that another shard forwarded.
+ * A group marks its entries as outbox messages that another shard forwarded.
  */
 const TASKS = 0x54;
 const HEADER = 24;
@@ -61,7 +61,7 @@ export class TasksRecordWriter {
     this.count++;
   }
 
-  /** Adds parcels that shard `source` forwards, numbered from `number` on. */
+  /** Adds outbox messages that shard `source` forwards, numbered from `number` on. */
   forward(
     source: number,
     number: number,
@@ -103,7 +103,7 @@ export class TasksRecordWriter {
   }
 
   private reset(): void {
-    // Not cleared, see `ChurnMap`.
+    // A new map instead of `clear()`, see `ChurnMap`.
     this.names = new Map();
     this.groups = [];
     this.count = 0;
@@ -126,7 +126,7 @@ export class TasksRecordWriter {
 export interface TasksVisitor {
   /** Called first. Entries refer to `names` by index. */
   begin(tag: number, accepted: number, entries: number, names: readonly string[]): void;
-  /** `source` is the shard that forwarded the entry as its parcel `number`, or -1. */
+  /** `source` is the shard that forwarded the entry as its outbox message `number`, or -1. */
   entry(entry: Entry, index: number, source: number, number: number): void;
 }
 
@@ -144,7 +144,7 @@ export function idHashesIn(bytes: Uint8Array, entries: number): Uint32Array {
 }
 
 /**
- * Reads a record of tasks. Names that are in `known` need not be decoded.
+ * Reads a record of tasks. `cache` interns its names.
  *
  * @throws HubError `corrupt` if it is not a record of tasks, `precondition` if a later version wrote it.
  */

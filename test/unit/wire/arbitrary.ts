@@ -6,7 +6,7 @@ import { LEASE_BYTES } from '../../../src/wire/native/lease.ts';
 
 /** Any well-formed text, with every length of UTF-8 sequence in it. */
 export const text = fc.string({ unit: 'binary', maxLength: 60 });
-/** Text that now and then is longer than one or two bytes of length can say. */
+/** Text whose length sometimes needs more than one or two bytes to encode. */
 export const longText = fc.oneof(
   { weight: 8, arbitrary: text },
   {
@@ -23,7 +23,7 @@ export const time = fc.integer({ min: 0, max: 8.64e15 });
 export const headers = fc.dictionary(text, text, { maxKeys: 4 });
 const uint32 = fc.integer({ min: 0, max: 0xffff_ffff });
 
-/** Any task, as protobuf-es has it. */
+/** Any task, as a protobuf-es message. */
 export const task: fc.Arbitrary<Task> = fc
   .record({
     id: text,

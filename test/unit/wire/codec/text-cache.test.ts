@@ -3,8 +3,8 @@ import fc from 'fast-check';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { text } from '../arbitrary.ts';
 
-describe('texts that were read lately', () => {
-  test('are what their bytes say, known or not', () => {
+describe('TextCache', () => {
+  test('get returns the decoded bytes, whether they are cached or not', () => {
     const cache = new TextCache(8);
     fc.assert(
       fc.property(
@@ -20,7 +20,7 @@ describe('texts that were read lately', () => {
     );
   });
 
-  test('have as many places as they need', () => {
+  test('the cache grows to hold its strings', () => {
     const cache = new TextCache(16_384);
     const names = Array.from({ length: 5000 }, (_, index) => Buffer.from(`agent-${index}`));
     const known = (): number => names.filter((name) => cache.find(name, 0, name.length) !== undefined).length;
@@ -28,7 +28,7 @@ describe('texts that were read lately', () => {
     expect(known()).toBeGreaterThan(4950);
   });
 
-  test('are the same string for everybody, also after the cache has grown', () => {
+  test('interned strings stay the same after the cache has grown', () => {
     const cache = new TextCache(16_384);
     const names = Array.from({ length: 5000 }, (_, index) => Buffer.from(`agent-${index}`));
     const first = names.map((name) => cache.get(name, 0, name.length));
@@ -37,7 +37,7 @@ describe('texts that were read lately', () => {
     expect(cache.same('agent-17')).toBe('agent-17');
   });
 
-  test('keep their marks for as long as they are known, and only those', () => {
+  test('each string keeps its own marks while it is cached', () => {
     const cache = new TextCache(16_384);
     const [valid, other] = [cache.newMark(), cache.newMark()];
     const names = Array.from({ length: 5000 }, (_, index) => Buffer.from(`agent-${index}`));
@@ -53,7 +53,7 @@ describe('texts that were read lately', () => {
     }
   });
 
-  test('keep their place and their marks when they come again, also those that are not ASCII', () => {
+  test('a repeated string keeps its slot and its marks, even if it is not ASCII', () => {
     const cache = new TextCache(2);
     const [ascii, other] = [Buffer.from('planner'), Buffer.from('prüfer')];
     const valid = cache.newMark();
@@ -66,7 +66,7 @@ describe('texts that were read lately', () => {
     expect(cache.find(ascii, 0, ascii.length)).toBe('planner');
   });
 
-  test('are never found by bytes that are not their UTF-8', () => {
+  test('a string is not found by its Latin-1 bytes', () => {
     const cache = new TextCache(2);
     const latin1 = Buffer.from('ü', 'latin1');
     cache.get(Buffer.from('ü'), 0, 2);

@@ -14,8 +14,8 @@ function check(form: MessageValidator, bytes: Uint8Array): void {
   form.check(bytes, 0, bytes.length);
 }
 
-describe('a message is well-formed', () => {
-  test('if an encoder made it', () => {
+describe('MessageValidator', () => {
+  test('messages from protobuf-es are accepted', () => {
     fc.assert(fc.property(task, (one) => check(tasks, toBinary(TaskSchema, one))));
     fc.assert(
       fc.property(fc.dictionary(fc.string(), fc.jsonValue()), (parameters) => {
@@ -25,7 +25,7 @@ describe('a message is well-formed', () => {
     );
   });
 
-  test('with fields that are not known, of any wire type', () => {
+  test('unknown fields of any wire type are accepted', () => {
     check(
       tasks,
       Buffer.concat([part(99, NO_TEXT), count(98, 5), Buffer.of(0xb9, 0x06, 1, 2, 3, 4, 5, 6, 7, 8)]),
@@ -39,26 +39,26 @@ describe('a message is well-formed', () => {
     ['text where a number should be', part(5, 'x'), 'priority'],
     ['a name of a header that is not UTF-8', part(12, part(1, NO_TEXT)), 'headers key'],
     ['a value of a header that is no text', part(12, count(2, 1)), 'headers'],
-  ])('but not with %s', (_, bytes, field) => {
+  ])('a message with %s is refused, naming the field', (_, bytes, field) => {
     expect(() => check(tasks, bytes)).toThrow(expect.objectContaining({ code: 'invalid', field }));
   });
 
-  test.each(MALFORMED)('but not %s', (_, bytes) => {
+  test.each(MALFORMED)('a message with %s is refused', (_, bytes) => {
     expect(() => check(tasks, bytes)).toThrow(expect.objectContaining({ code: 'invalid' }));
   });
 
-  test('but not with more messages inside of each other than all languages can decode', () => {
+  test('a message is refused if it is nested deeper than all languages can decode', () => {
     const nested = (levels: number): Buffer => {
       let value: Buffer = part(3, 'x');
       for (let level = 0; level < levels; level++) value = part(6, part(1, value));
       return part(3, part(1, part(2, value)));
     };
-    // The list and its value are two of them, and there are three around all lists.
+    // Each level has two messages, a list and its value, and three more enclose all lists.
     check(messages, nested(48));
-    expect(() => check(messages, nested(49))).toThrow(/more than 100 messages/);
+    expect(() => check(messages, nested(49))).toThrow(/more than 100 levels/);
   });
 
-  test('bytes that are none never do harm', () => {
+  test('random bytes are accepted, or refused as invalid', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         try {

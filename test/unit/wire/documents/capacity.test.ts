@@ -36,17 +36,17 @@ function refusal(run: () => unknown): HubError {
 }
 
 describe('the capacity document', () => {
-  test('is read as it was written', () => {
+  test('a document survives the round trip', () => {
     expect(readCapacity(writeCapacity(capacity))).toEqual(capacity);
   });
 
-  test('may come from a newer broker, which says more', () => {
+  test('unknown properties from a newer broker are ignored', () => {
     const [shard] = capacity.shards;
     const newer = { ...capacity, region: 'eu', shards: [{ ...shard, heat: 9 }] };
     expect(readCapacity(JSON.stringify(newer))).toEqual(capacity);
   });
 
-  test('is not written with anything unknown in it', () => {
+  test('a document with unknown properties is not written', () => {
     const [shard] = capacity.shards;
     for (const wrong of [
       { ...capacity, region: 'eu' },
@@ -69,7 +69,7 @@ describe('the capacity document', () => {
     ['loadScore', '0.5'],
     ['draining', undefined],
     ['shards', [{ shard: 0 }]],
-  ])('is neither written nor read with a wrong %s', (member, value) => {
+  ])('a document with an invalid %s is neither written nor read', (member, value) => {
     const wrong = { ...capacity, [member]: value };
     expect(refusal(() => writeCapacity(wrong as Capacity)).message).toContain(member);
     const error = refusal(() => readCapacity(JSON.stringify(wrong)));
@@ -77,7 +77,7 @@ describe('the capacity document', () => {
     expect(error.field).toContain(member);
   });
 
-  test.each(['', '{', 'null', '[]', '"text"', '<html>'])('is not %j', (text) => {
+  test.each(['', '{', 'null', '[]', '"text"', '<html>'])('the text %j is refused', (text) => {
     expect(refusal(() => readCapacity(text)).code).toBe('invalid');
   });
 });

@@ -44,8 +44,8 @@ const pulse = fc.record({
 });
 const want = fc.record({ shard: count, by: name, revision: count });
 
-describe('the documents of a cluster', () => {
-  test('are read as they were written', () => {
+describe('cluster documents', () => {
+  test('documents survive the round trip', () => {
     fc.assert(
       fc.property(member, assignment, pulse, want, (one, two, three, four) => {
         expect(readMember(writeMember(one))).toEqual(one);
@@ -56,7 +56,7 @@ describe('the documents of a cluster', () => {
     );
   });
 
-  test('may have more than this version knows', () => {
+  test('unknown properties from a newer broker are ignored', () => {
     fc.assert(
       fc.property(member, pulse, (one, two) => {
         expect(readMember(JSON.stringify({ ...one, news: [1] }))).toEqual(one);
@@ -75,7 +75,7 @@ describe('the documents of a cluster', () => {
     '{"owners":[1]}',
     '{"owners":[],"pins":{"x":"a"}}',
     '{"owners":[],"pins":[]}',
-  ])('are refused if they are none: %s', (text) => {
+  ])('the invalid document %s is refused', (text) => {
     for (const read of [
       () => readMember(text),
       () => readAssignment(text),
@@ -86,7 +86,7 @@ describe('the documents of a cluster', () => {
     }
   });
 
-  test('say which member is wrong', () => {
+  test('the error names the invalid property', () => {
     const text = writeMember({
       id: 'a',
       address: '',
@@ -96,6 +96,6 @@ describe('the documents of a cluster', () => {
       draining: false,
       pool: 'p',
     });
-    expect(() => readMember(text.replace('false', '"no"'))).toThrow(/^no document of a member: draining: /);
+    expect(() => readMember(text.replace('false', '"no"'))).toThrow(/^invalid member document: draining: /);
   });
 });

@@ -17,7 +17,7 @@ const batch = fc.maxSafeNat();
 const read = (frame: Uint8Array): ClientFrame => fromBinary(ClientFrameSchema, frame);
 
 describe('a batch of tasks', () => {
-  test('is one field of a frame, and the writer serves the next one', () => {
+  test('a batch is encoded as one field of a frame, and the writer can be reused', () => {
     const writer = new PublishWriter();
     fc.assert(
       fc.property(
@@ -46,7 +46,7 @@ describe('a batch of tasks', () => {
   });
 });
 
-test('what can not be written is no part of its batch, and the others are whole', () => {
+test('an item that fails to encode is omitted, and the rest of its batch is intact', () => {
   const good = { lease: leaseNo(7) };
   const settlements = new SettleWriter();
   settlements.open(1);
@@ -112,7 +112,7 @@ describe('a batch of settlements', () => {
     return { case: 'failed', value: create(FailedSchema, { error, retryable, retryAfterMs }) };
   }
 
-  test('says of each lease what its holder said', () => {
+  test('settlements decode to the leases and verdicts that were written', () => {
     const writer = new SettleWriter();
     fc.assert(
       fc.property(batch, fc.array(said, { maxLength: 6 }), (number, items) => {

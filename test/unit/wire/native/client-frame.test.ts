@@ -100,7 +100,7 @@ const frame: fc.Arbitrary<ClientFrame> = fc
     }),
   );
 
-/** Puts a frame together again from what a reader calls. */
+/** Reassembles a frame from the calls of a reader. */
 class Collector implements ClientFrameVisitor {
   readonly frame = create(ClientFrameSchema);
   private readonly scan = new SettlementScan();
@@ -168,7 +168,7 @@ function ranges(source: Uint8Array, list: Ranges): Uint8Array[] {
   );
 }
 
-/** The scanned settlement. Where nothing was said, the scan says completed, with an empty result. */
+/** The scanned settlement. A settlement without a verdict scans as completed, with an empty result. */
 function settlementOf(source: Uint8Array, scan: SettlementScan): Settlement {
   const payload = source.slice(scan.payloadStart, scan.payloadEnd);
   const contentType = textOf(source, scan.contentTypeStart, scan.contentTypeEnd);
@@ -185,7 +185,7 @@ function settlementOf(source: Uint8Array, scan: SettlementScan): Settlement {
     return create(SettlementSchema, { ...named, verdict: { case: 'failed', value } });
   }
   const entries = ranges(source, scan.headers).map((entry) => {
-    // A map entry is a message like one with two fields of text: a task's id and mailbox will do.
+    // A map entry has the same encoding as a task with only an id and a mailbox.
     const { id, to } = fromBinary(TaskSchema, entry);
     return [id, to] as const;
   });
@@ -193,7 +193,7 @@ function settlementOf(source: Uint8Array, scan: SettlementScan): Settlement {
   return create(SettlementSchema, { ...named, verdict: { case: 'completed', value } });
 }
 
-/** What the reader can't tell apart: no verdict is an empty completion. */
+/** Normalizes what the reader can't distinguish: a missing verdict is an empty completion. */
 function normal(one: ClientFrame): ClientFrame {
   for (const { settlements } of one.settle) {
     for (const item of settlements) {
@@ -204,13 +204,13 @@ function normal(one: ClientFrame): ClientFrame {
   return plain(one);
 }
 
-/** With one kind of byte array, so that they compare. */
+/** Normalizes the type of byte arrays, for comparison. */
 function plain(one: ClientFrame): ClientFrame {
   return fromBinary(ClientFrameSchema, toBinary(ClientFrameSchema, one));
 }
 
-describe('a frame of a client', () => {
-  test('is read as protobuf wrote it', () => {
+describe('ClientFrameReader', () => {
+  test('a frame from protobuf-es is read unchanged', () => {
     const reader = new ClientFrameReader();
     fc.assert(
       fc.property(frame, (sent) => {
@@ -222,7 +222,7 @@ describe('a frame of a client', () => {
     );
   });
 
-  test('may be made of parts, one after the other', () => {
+  test('concatenated parts are read as one frame', () => {
     const parts = [
       encodeFrame({ attach: [{ attachment: 1 }] }),
       encodeFrame({ heartbeat: { inFlight: 1 } }),
@@ -238,7 +238,7 @@ describe('a frame of a client', () => {
     );
   });
 
-  test('of a later version is read as far as it is known', () => {
+  test('unknown fields from a later version are skipped', () => {
     const later = Buffer.concat([
       Buffer.from([0xa2, 0x06, 2, 1, 2, 0xa8, 0x06, 1]),
       encodeFrame({ goodbye: true }),
@@ -248,7 +248,7 @@ describe('a frame of a client', () => {
     expect(collector.frame.goodbye).toBe(true);
   });
 
-  test('can not hold a task back for millions of years, as after a wait of less than nothing', () => {
+  test('a negative retry delay is read as 0, not as a huge number', () => {
     const minusOne = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
     const scan = new SettlementScan();
     for (const verdict of [
@@ -260,7 +260,7 @@ describe('a frame of a client', () => {
     }
   });
 
-  test('leaves no memory behind, however much was in it', () => {
+  test('the reader releases its memory after a large frame', () => {
     const tasks = Buffer.alloc(200_000, Buffer.of(0x12, 0));
     const large = Buffer.concat([Buffer.of(0x22), varint(tasks.length), tasks]);
     const readers = Array.from({ length: 50 }, () => new ClientFrameReader());
@@ -276,7 +276,7 @@ describe('a frame of a client', () => {
     expect(kept).toBeLessThan(1_000_000);
   });
 
-  test('that is damaged is refused as invalid, or read as another one; nothing else happens', () => {
+  test('a corrupted frame is refused as invalid, or read as another frame', () => {
     const reader = new ClientFrameReader();
     const damaged = fc.tuple(frame, fc.nat(), fc.nat({ max: 255 })).map(([sent, at, value]) => {
       const encoded = Buffer.from(toBinary(ClientFrameSchema, sent));
@@ -314,7 +314,7 @@ describe('a frame of a client', () => {
     ['window', WindowSchema, 9],
     ['heartbeat', HeartbeatSchema, 10],
     ['in_flight', InFlightSchema, 11],
-  ])('%s that its receiver can not do is not called malformed', (_name, schema, field) => {
+  ])('an error from the visitor of %s is not reported as a malformed message', (_name, schema, field) => {
     const visitor = new Proxy({} as ClientFrameVisitor, {
       get: () => () => {
         throw new RangeError('no');
@@ -324,7 +324,7 @@ describe('a frame of a client', () => {
     expect(() => new ClientFrameReader().read(part, visitor)).toThrow(RangeError);
   });
 
-  test('the size of a varint is what protobuf takes for it', () => {
+  test('varintSize matches the encoding of protobuf-es', () => {
     fc.assert(
       fc.property(fc.maxSafeNat(), (value) => {
         const message = toBinary(CancelCallSchema, create(CancelCallSchema, { call: BigInt(value) }));
@@ -341,7 +341,7 @@ describe('check_duplicates', () => {
     return collector.frame.publish[0]!.checkDuplicates;
   };
 
-  test('is read in the unpacked encoding, too', () => {
+  test('check_duplicates is also read in the unpacked encoding', () => {
     expect(read(0x20, 3, 0x20, 0x81, 0x01)).toEqual([3, 129]);
   });
 
@@ -349,7 +349,7 @@ describe('check_duplicates', () => {
     ['an index that no batch has', [0x22, 4, 0xff, 0xff, 0xff, 0x7f], 'has the index'],
     ['a number that reaches into the next field', [0x22, 1, 0x81, 0x08, 1], 'ends in the middle of a number'],
     ['the wrong wire type', [0x25, 0, 0, 0, 0], 'wrong wire type'],
-  ])('is refused with %s', (_, field, message) => {
+  ])('check_duplicates with %s is refused', (_, field, message) => {
     expect(() => read(...field)).toThrow(message);
   });
 });

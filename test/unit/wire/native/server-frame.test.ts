@@ -38,7 +38,7 @@ function leaseBytes(name: LeaseName): Buffer {
 }
 
 describe('a lease', () => {
-  test('is read as it was written, wherever it stands', () => {
+  test('a lease survives the round trip at any offset', () => {
     const read = new Lease();
     fc.assert(
       fc.property(leaseName, bytes, (name, before) => {
@@ -49,7 +49,7 @@ describe('a lease', () => {
     );
   });
 
-  test('has the same hash as a name and as bytes', () => {
+  test('a lease has the same hash decoded and serialized', () => {
     fc.assert(
       fc.property(leaseName, (name) => {
         const { shard, order, tag, delivery } = name;
@@ -58,7 +58,7 @@ describe('a lease', () => {
     );
   });
 
-  test('of another length is none', () => {
+  test('a lease of the wrong length is refused', () => {
     fc.assert(
       fc.property(
         bytes.filter(({ length }) => length !== LEASE_BYTES),
@@ -72,8 +72,8 @@ describe('a lease', () => {
   });
 });
 
-describe('a frame of the broker', () => {
-  test('is written as protobuf reads it', () => {
+describe('server frames', () => {
+  test('protobuf-es decodes what ServerFrameWriter writes', () => {
     const writer = new ServerFrameWriter();
     const delivery = fc.record({
       attachment: uint32,
@@ -160,7 +160,7 @@ describe('a frame of the broker', () => {
     })
     .map((fields) => create(ServerFrameSchema, fields));
 
-  test('is read as protobuf wrote it, in the order of its parts', () => {
+  test('ServerFrameReader reads the parts of a frame from protobuf-es in order', () => {
     const reader = new ServerFrameReader();
     fc.assert(
       fc.property(few(sent), (parts) => {
@@ -192,7 +192,7 @@ describe('a frame of the broker', () => {
         };
         const encoded = parts.map((part) => toBinary(ServerFrameSchema, part));
         reader.read(Buffer.concat(encoded), visitor);
-        // Parts one after the other are one message: what was called must be, too.
+        // Concatenated parts form one message, so the visited parts must form the same one.
         const again = Buffer.concat(read.map((part) => toBinary(ServerFrameSchema, part)));
         expect(fromBinary(ServerFrameSchema, again)).toEqual(
           fromBinary(ServerFrameSchema, Buffer.concat(encoded)),
@@ -202,7 +202,7 @@ describe('a frame of the broker', () => {
     );
   });
 
-  test('a welcome is heard before what follows it', () => {
+  test('a welcome is visited before the parts that follow it', () => {
     const heard: string[] = [];
     const visitor: ServerFrameVisitor = {
       published: () => heard.push('published'),
@@ -215,7 +215,7 @@ describe('a frame of the broker', () => {
     expect(heard).toEqual(['welcome', 'published', 'settled', 'delivery', 'go away']);
   });
 
-  test('that is damaged is invalid, or read as another one', () => {
+  test('a corrupted frame is refused as invalid, or read as another frame', () => {
     const reader = new ServerFrameReader();
     const visitor = { published() {}, settled() {}, delivery() {}, control() {} };
     const damaged = fc.tuple(sent, fc.nat(), fc.nat({ max: 255 })).map(([frame, at, value]) => {

@@ -19,12 +19,12 @@ function facts({ code, message, field, limit, retryAfterMs }: HubError): object 
   return { code, message, field, limit, retryAfterMs };
 }
 
-describe('an error crosses gRPC', () => {
-  test.each(codes)('%s keeps its code', (code) => {
+describe('errors over gRPC', () => {
+  test.each(codes)('the code %s survives the round trip', (code) => {
     expect(errorOf(statusOf(new HubError(code, 'why'))).code).toBe(code);
   });
 
-  test('with its message, field, limit and delay', () => {
+  test('the message, field, limit and retry delay survive the round trip', () => {
     fc.assert(
       fc.property(
         fc.constantFrom(...codes),
@@ -38,7 +38,7 @@ describe('an error crosses gRPC', () => {
     );
   });
 
-  test('and so do refusals of one item of a batch', () => {
+  test('the refusal of a batch item survives the round trip', () => {
     fc.assert(
       fc.property(fc.constantFrom(...codes), fc.string(), details, (code, message, facts_) => {
         const error = new HubError(code, message, facts_);
@@ -49,26 +49,26 @@ describe('an error crosses gRPC', () => {
     );
   });
 
-  test('a delay also tells gRPC itself when to try again', () => {
+  test('a retry delay is also sent as gRPC retry pushback', () => {
     const { metadata } = statusOf(new HubError('exhausted', 'full', { retryAfterMs: 12.2 }));
     expect(metadata.get('grpc-retry-pushback-ms')).toEqual(['13']);
   });
 
-  test('a proxy that has no broker now refuses nothing for good', () => {
+  test('an HTTP error from a proxy is reported as unavailable, not as a permanent error', () => {
     expect(errorOf({ code: 12, details: 'Received HTTP status code 404' })).toMatchObject({
       code: 'unavailable',
       message: 'a proxy has answered, not a broker (HTTP 404)',
     });
   });
 
-  test('what is no HubError is internal, and nothing in a message can break the answer', () => {
+  test('other errors become INTERNAL, and long or ill-formed messages are made safe for a trailer', () => {
     expect(statusOf(new Error('boom'))).toMatchObject({ code: 13, details: 'boom' });
     const { details: long } = statusOf(new HubError('invalid', `\ud800${'ü'.repeat(5000)}`));
     expect(long.length).toBeLessThanOrEqual(1024);
     expect(() => encodeURI(long)).not.toThrow();
   });
 
-  test('statuses that only proxies and gRPC send have a code, too', () => {
+  test('statuses that only proxies and gRPC send are mapped to error codes', () => {
     expect(codeOf(11)).toBe('invalid');
     expect(codeOf(2)).toBe('internal');
     expect(codeOf(99)).toBe('internal');

@@ -31,7 +31,7 @@ const mailbox = fc.oneof(
   name,
   name.map((type) => `type:${type}`),
 );
-/** Tasks that a broker takes. */
+/** Tasks that a broker accepts. */
 const good: fc.Arbitrary<Init> = fc
   .tuple(
     task,
@@ -43,7 +43,7 @@ const good: fc.Arbitrary<Init> = fc
   )
   .map(([fields, to, type, requester, id, contextId]) => ({ ...fields, to, type, requester, id, contextId }));
 
-test('a run is the task that repeats, once, with an id of its own', () => {
+test('a run is a copy of its schedule with its own id, and without repeat', () => {
   fc.assert(
     fc.property(good, text, text, (fields, cron, id) => {
       const repeat = create(RepeatSchema, { cron, timeZone: 'UTC' });
@@ -54,7 +54,7 @@ test('a run is the task that repeats, once, with an id of its own', () => {
   );
 });
 
-test('a run leaves the trace in which its task was published, and keeps all other headers', () => {
+test('a run drops the trace context of its schedule, and keeps all other headers', () => {
   const schedule = encode({
     headers: { traceparent: '00-1', tracestate: 'a=1', 'trace-level': 'high', '': 'x' },
   });
@@ -62,8 +62,8 @@ test('a run leaves the trace in which its task was published, and keeps all othe
   expect(headers).toEqual({ 'trace-level': 'high', '': 'x' });
 });
 
-describe('the scan of a task', () => {
-  test('refuses a context id that would make results larger than a record may be', () => {
+describe('TaskScan', () => {
+  test('a context id is refused if it would make results too large for a record', () => {
     const scan = new TaskScan(KEY, new TextCache(64));
     const read = (contextId: string) => {
       const encoded = encode({ to: 'a', contextId });
@@ -75,7 +75,7 @@ describe('the scan of a task', () => {
     );
   });
 
-  test('finds what protobuf finds', () => {
+  test('the scan finds the same values as protobuf-es', () => {
     const scan = new TaskScan(KEY, new TextCache(64));
     const expectedHash = new Uint32Array(4);
     fc.assert(
@@ -105,7 +105,7 @@ describe('the scan of a task', () => {
     );
   });
 
-  test('remembers nothing of the task before', () => {
+  test('the scan keeps no state from the previous task', () => {
     const scan = new TaskScan(KEY, new TextCache(64));
     fc.assert(
       fc.property(good, good, (first, second) => {
@@ -143,7 +143,7 @@ describe('the scan of a task', () => {
     ['too many attempts', { to: 'x', maxAttempts: 256 }, 'task.max_attempts'],
     ['a deadline before time', { to: 'x', deadlineMs: -1n }, 'task.deadline_ms'],
     ['a time that no clock shows', { to: 'x', notBeforeMs: 2n ** 60n }, 'task.not_before_ms'],
-  ])('refuses %s, by its field', (_what, fields, field) => {
+  ])('a task with %s is refused, naming the field', (_what, fields, field) => {
     const encoded = encode(fields);
     expect(() => new TaskScan(KEY, new TextCache(64)).read(encoded, 0, encoded.length)).toThrow(
       expect.objectContaining({ code: 'invalid', field }),
@@ -153,7 +153,7 @@ describe('the scan of a task', () => {
   test.each([
     ['task.delay_ms', { delayMs: -1n }],
     ['task.ttl_ms', { ttlMs: -1n }],
-  ])('says what it expects when it refuses %s', (field, fields) => {
+  ])('a negative %s is refused with the expected format', (field, fields) => {
     const encoded = encode({ to: 'x', ...fields });
     expect(() => new TaskScan(KEY, new TextCache(64)).read(encoded, 0, encoded.length)).toThrow(
       `${field} must be milliseconds, and not negative`,
@@ -165,14 +165,14 @@ describe('the scan of a task', () => {
     ['task.to', 0x12],
     ['task.type', 0x1a],
     ['task.requester', 0x22],
-  ])('refuses a %s that is not UTF-8', (field, key) => {
+  ])('a %s that is not UTF-8 is refused', (field, key) => {
     const encoded = Buffer.concat([encode({ to: 'x' }), Buffer.from([key, 2, 0xc3, 0x28])]);
     expect(() => new TaskScan(KEY, new TextCache(64)).read(encoded, 0, encoded.length)).toThrow(
       expect.objectContaining({ code: 'invalid', field }),
     );
   });
 
-  test('takes damaged bytes for invalid, or for another task', () => {
+  test('a corrupted task is refused as invalid, or read as another task', () => {
     const scan = new TaskScan(KEY, new TextCache(64));
     const damaged = fc.tuple(good, fc.nat(), fc.nat({ max: 255 })).map(([fields, at, value]) => {
       const encoded = Buffer.from(encode(fields));
@@ -192,8 +192,8 @@ describe('the scan of a task', () => {
   });
 });
 
-describe('an id', () => {
-  test('names another task in another mailbox', () => {
+describe('task ids', () => {
+  test('the same id has a different hash in another mailbox', () => {
     const [a, b] = [new Uint32Array(4), new Uint32Array(4)];
     fc.assert(
       fc.property(mailbox, mailbox, text, (from, to, id) => {
@@ -206,7 +206,7 @@ describe('an id', () => {
     );
   });
 
-  test('can be given to a task that came without', () => {
+  test('withId adds an id to a task that has none', () => {
     fc.assert(
       fc.property(good, name, bytes, (fields, id, before) => {
         const frame = Buffer.concat([before, encode({ ...fields, id: '' }), before]);
@@ -217,8 +217,8 @@ describe('an id', () => {
   });
 });
 
-describe('the facts of a task', () => {
-  test('are what protobuf finds', () => {
+describe('the rarely used fields of a task', () => {
+  test('the fields match what protobuf-es decodes', () => {
     fc.assert(
       fc.property(good, (fields) => {
         const { id, to, type, requester, backoffMs, maxRunMs, contextId, contentType } = create(
@@ -241,7 +241,7 @@ describe('the facts of a task', () => {
 });
 
 describe('a result', () => {
-  test('is what protobuf reads', () => {
+  test('protobuf-es decodes an encoded result', () => {
     const facts = fc.record({
       taskId: text,
       to: text,
@@ -265,7 +265,7 @@ describe('a result', () => {
     );
   });
 
-  test('repeats what its task says, whether that is decoded on the way or copied', () => {
+  test('a result has the same fields whether they are decoded or copied from its task', () => {
     const frame = fc.record({ before: bytes, after: bytes });
     fc.assert(
       fc.property(task, text, frame, (fields, executor, { before, after }) => {
@@ -284,7 +284,7 @@ describe('a result', () => {
     );
   });
 
-  test('carries what the worker answered, byte for byte', () => {
+  test('a result carries the output of its worker byte for byte', () => {
     const facts = {
       taskId: 't',
       to: 'x',

@@ -25,8 +25,8 @@ function written(fields: TaskFields): Buffer {
   return writer.take();
 }
 
-describe('a task written by hand', () => {
-  test('is what protobuf reads', () => {
+describe('writeTask', () => {
+  test('protobuf-es decodes a written task', () => {
     fc.assert(
       fc.property(task, (message) => {
         expect(fromBinary(TaskSchema, written(fieldsOf(message)))).toEqual(message);
@@ -34,7 +34,7 @@ describe('a task written by hand', () => {
     );
   });
 
-  test('and a payload of text is its UTF-8', () => {
+  test('a string payload is written as UTF-8', () => {
     fc.assert(
       fc.property(task, longText, (message, payload) => {
         const read = fromBinary(TaskSchema, written({ ...fieldsOf(message), payload }));
@@ -44,8 +44,8 @@ describe('a task written by hand', () => {
   });
 });
 
-describe('a task read by hand', () => {
-  test('is what protobuf wrote', () => {
+describe('TaskReader', () => {
+  test('a task from protobuf-es is read unchanged', () => {
     const reader = new TaskReader();
     fc.assert(
       fc.property(task, bytes, (message, before) => {
@@ -58,7 +58,7 @@ describe('a task read by hand', () => {
     );
   });
 
-  test('skips what it does not know', () => {
+  test('unknown fields are skipped', () => {
     const unknown = Buffer.from([
       0xf8, 0x07, 5, 0xfa, 0x07, 2, 1, 2, 0xfd, 0x07, 1, 2, 3, 4, 0xf9, 0x07, 1, 2, 3, 4, 5, 6, 7, 8,
     ]);
@@ -66,13 +66,13 @@ describe('a task read by hand', () => {
     expect(new TaskReader().read(frame, 0, frame.length).id).toBe('a');
   });
 
-  test('takes any name of a header for a name', () => {
+  test('header names such as __proto__ have no special meaning', () => {
     const message = create(TaskSchema, { headers: { ['__proto__']: 'x', constructor: 'y' } });
     const { headers } = new TaskReader().read(...whole(toBinary(TaskSchema, message)));
     expect(Object.entries(headers)).toEqual(Object.entries(message.headers));
   });
 
-  test('refuses random bytes as invalid, or reads them', () => {
+  test('random bytes are refused as invalid, or read as a task', () => {
     const reader = new TaskReader();
     fc.assert(
       fc.property(bytes, (noise) => {

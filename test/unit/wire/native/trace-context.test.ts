@@ -28,7 +28,7 @@ const someContext = fc.record({
 const NAME = '4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7';
 
 describe('a trace context', () => {
-  test('is read back from the headers that say it', () => {
+  test('a context survives the round trip through its headers', () => {
     fc.assert(
       fc.property(someContext, (context) => {
         const { traceparent, tracestate } = traceHeaders(context);
@@ -38,22 +38,22 @@ describe('a trace context', () => {
   });
 
   test.each([
-    ['nothing', ''],
-    ['no context at all', 'yes please'],
-    ['a version that is not allowed', `ff-${NAME}-01`],
+    ['no content', ''],
+    ['arbitrary text', 'yes please'],
+    ['the forbidden version ff', `ff-${NAME}-01`],
     ['capital letters', `00-${NAME.toUpperCase()}-01`],
     ['a trace of zeros', `00-${'0'.repeat(32)}-00f067aa0ba902b7-01`],
     ['a span of zeros', `00-4bf92f3577b34da6a3ce929d0e0e4736-${'0'.repeat(16)}-01`],
-    ['more than version 00 has', `00-${NAME}-01-more`],
-  ])('is not read from %s', (_, text) => {
+    ['extra fields in version 00', `00-${NAME}-01-more`],
+  ])('a traceparent with %s is ignored', (_, text) => {
     expect(traceContextOf(text)).toBeUndefined();
   });
 
-  test('of a later version is read as far as it is known', () => {
+  test('the known fields of a later traceparent version are read', () => {
     expect(traceContextOf(`01-${NAME}-03-more`)).toMatchObject({ sampled: true });
   });
 
-  test('does without a tracestate that is too long', () => {
+  test('a tracestate that is too long is dropped', () => {
     expect(traceContextOf(`00-${NAME}-01`, 'x'.repeat(513))).toMatchObject({ state: '' });
   });
 });
@@ -82,7 +82,7 @@ describe('a task', () => {
   writeTask(writer, fields);
   const task = writer.take();
 
-  test('to which a context is added says that one, and all else as before', () => {
+  test('an appended context replaces that of the task, and leaves the other fields unchanged', () => {
     fc.assert(
       fc.property(someContext, (context) => {
         writer.bytes(Buffer.from('before'));
@@ -98,7 +98,7 @@ describe('a task', () => {
     );
   });
 
-  test('is read only if somebody may keep its trace', () => {
+  test('the quick checks select only tasks that may have a sampled trace', () => {
     fc.assert(
       fc.property(someContext, fc.boolean(), (context, named) => {
         writeTask(writer, { ...fields, headers: { tenant: 'a', ...(named ? traceHeaders(context) : {}) } });
@@ -109,12 +109,12 @@ describe('a task', () => {
     );
   });
 
-  test('whose headers name no span has no context', () => {
+  test('a task without trace headers has no context', () => {
     expect(new TracedTaskReader(new TextCache()).read(task, 0, task.length).context).toBeUndefined();
   });
 });
 
-test('names of spans are few, however many task types there are', () => {
+test('the number of span names is bounded, for any number of task types', () => {
   const names = new SpanNames(3);
   const all = new Set(Array.from({ length: 1000 }, (_, index) => names.of('process', `type-${index}`)));
   expect([...all]).toEqual([

@@ -29,8 +29,8 @@ function written({ kind, role, start, number, sender, frame, ack }: Head, body: 
 
 const corrupt = expect.objectContaining({ name: 'HubError', code: 'corrupt' });
 
-describe('the head of a message on a link', () => {
-  test('is read as it was written, and the body follows', () => {
+describe('link message headers', () => {
+  test('a header survives the round trip, and is followed by the body', () => {
     const read = new LinkHead();
     fc.assert(
       fc.property(head, bytes, (one, body) => {
@@ -42,7 +42,7 @@ describe('the head of a message on a link', () => {
     );
   });
 
-  test('that ends too early is refused', () => {
+  test('a truncated header is refused', () => {
     fc.assert(
       fc.property(head, (one) => {
         const message = written(one, new Uint8Array(0));
@@ -53,7 +53,7 @@ describe('the head of a message on a link', () => {
     );
   });
 
-  test('of another version or kind is refused', () => {
+  test('a header of an unknown version or kind is refused', () => {
     fc.assert(
       fc.property(head, fc.constantFrom(0, 1), fc.integer({ min: 7, max: 255 }), (one, at, value) => {
         const message = written(one, new Uint8Array(10));

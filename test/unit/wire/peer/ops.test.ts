@@ -120,7 +120,7 @@ const ownerSaid = fc.array(
   { maxLength: 12 },
 );
 
-/** Calls the writer as its user does: embedded messages stand somewhere in other bytes. */
+/** Calls the writer like production code: embedded messages are ranges within larger buffers. */
 function write(said: readonly Said[], ops: object): void {
   for (const [name, ...values] of said) {
     const last = values.at(-1);
@@ -137,7 +137,7 @@ function write(said: readonly Said[], ops: object): void {
   }
 }
 
-/** Remembers what it is told, as the plain values that were written. */
+/** A visitor that records its calls as the plain values that were written. */
 function recorder<Visitor>(into: Said[]): Visitor {
   const told = (name: string, values: unknown[]): Said => {
     const at = values.findIndex((value) => Buffer.isBuffer(value));
@@ -175,7 +175,7 @@ interface Side {
 
 const SIDES: readonly Side[] = [
   {
-    name: 'an edge says to an owner',
+    name: 'a gateway broker',
     said: edgeSaid,
     encode(said) {
       const writer = new ByteWriter(64);
@@ -187,7 +187,7 @@ const SIDES: readonly Side[] = [
     },
   },
   {
-    name: 'an owner says to an edge',
+    name: 'an owner',
     said: ownerSaid,
     encode(said) {
       const writer = new ByteWriter(64);
@@ -200,7 +200,7 @@ const SIDES: readonly Side[] = [
   },
 ];
 
-/** What came of it: `read`, or the code of the error. */
+/** Returns `read`, or the code of the error. */
 function attempt(reading: () => void): string {
   try {
     reading();
@@ -210,8 +210,8 @@ function attempt(reading: () => void): string {
   }
 }
 
-describe.each(SIDES)('what $name', ({ said, encode, decode }) => {
-  test('is read as it was written, wherever it stands', () => {
+describe.each(SIDES)('the operations of $name', ({ said, encode, decode }) => {
+  test('operations survive the round trip at any offset', () => {
     fc.assert(
       fc.property(said, bytes, bytes, (ops, before, after) => {
         const encoded = encode(ops);
@@ -223,7 +223,7 @@ describe.each(SIDES)('what $name', ({ said, encode, decode }) => {
     );
   });
 
-  test('and ends anywhere, is refused after what is whole; what lies behind is not read', () => {
+  test('truncated input is refused after its complete operations, and nothing beyond its end is read', () => {
     fc.assert(
       fc.property(said, (ops) => {
         const encoded = encode(ops);
@@ -242,7 +242,7 @@ describe.each(SIDES)('what $name', ({ said, encode, decode }) => {
     );
   });
 
-  test('and is damaged, is read as something else or refused, and nothing worse', () => {
+  test('corrupted input is refused, or read as other operations', () => {
     const damaged = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
       fc.tuple(said, fc.nat(), fc.nat(255)).map(([ops, at, byte]) => {
@@ -259,7 +259,7 @@ describe.each(SIDES)('what $name', ({ said, encode, decode }) => {
     );
   });
 
-  test('of an unknown kind is refused', () => {
+  test('an unknown operation is refused', () => {
     for (const kind of [0, 14, 255])
       expect(attempt(() => decode(Buffer.alloc(100, kind), 0, 100, []))).toBe('corrupt');
   });

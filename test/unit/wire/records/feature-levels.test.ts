@@ -25,9 +25,9 @@ import { HubError } from '../../../../src/std/errors.ts';
 import { Feeder } from '../../../support/shard.ts';
 
 /**
- * What brokers of level 1 write, as they have always written it. A broker that is rolled back reads what the newer one
- * has written as long as the cluster is at its level, so none of these bytes may change, and no version may write
- * others before the cluster is at the level that has them.
+ * The golden bytes of feature level 1. A broker that is rolled back must read what the newer one has written at that
+ * feature level, so these bytes may never change, and no version may write others before the cluster's feature level
+ * allows them.
  */
 const OWNER =
   '4f0101cdab00000300000004000000000000c585317a420d0c0000006120636865636b706f696e7401040302010807060501' +
@@ -85,7 +85,7 @@ const COPIED = {
   death: DEATH,
 };
 
-/** One of each; a new one needs a level of its own, and a place beside these. */
+/** One of each operation. A new operation needs a new feature level, and its own golden bytes. */
 const LEVEL_1: Readonly<Record<Exclude<keyof OwnerOperations, 'repeat'>, readonly unknown[]>> = {
   checkpoint: [Buffer.from('a checkpoint'), 0, 1],
   lease: [SESSION, FIRST, 9, 4, false],
@@ -103,8 +103,8 @@ const LEVEL_1: Readonly<Record<Exclude<keyof OwnerOperations, 'repeat'>, readonl
 };
 const OPERATIONS = Object.entries(LEVEL_1);
 
-describe('records of level 1', () => {
-  test('of owners are written and read as ever', () => {
+describe('records of feature level 1', () => {
+  test('owner records match their golden bytes', () => {
     const writer = new OwnerRecordWriter();
     const to = writer as unknown as Record<string, (...values: readonly unknown[]) => void>;
     for (const [operation, values] of OPERATIONS) to[operation]!(...values);
@@ -128,11 +128,11 @@ describe('records of level 1', () => {
 
   test.each<[string, (to: OwnerOperations, isMarked: boolean) => void]>([
     [
-      'tasks that come back',
+      'released tasks',
       (to, isMarked) => to.release(FIRST, 9, 4, 2, 0, true, isMarked ? Flag.lost | Flag.suspect : 0),
     ],
     ['leases that resume', (to, isMarked) => to.lease(SESSION, FIRST, 9, 4, isMarked)],
-  ])('of owners may mark %s: older versions look for these by their order', (_, write) => {
+  ])('owner records mark %s only in the slot, which older versions treat as a hint', (_, write) => {
     const written = (isMarked: boolean): Buffer => {
       const writer = new OwnerRecordWriter();
       write(writer, isMarked);
@@ -150,7 +150,7 @@ describe('records of level 1', () => {
     expect(state.find(state.tasks.order[slot]!, state.tasks.tag[slot]!, outdated)).toBe(slot);
   });
 
-  test('of owners have large checkpoints in parts, as ever', () => {
+  test('a checkpoint in parts matches its golden bytes', () => {
     const writer = new OwnerRecordWriter();
     writer.checkpoint(Buffer.from('a part'), 2, 7);
     const written = writer.finishRecord(0xabcd, { revision: 3, counter: 4 }, 1_800_000_000_000, false);
@@ -158,7 +158,7 @@ describe('records of level 1', () => {
     expect(checkpointOf(written)).toEqual([Buffer.from('a part'), 2, 7]);
   });
 
-  test('of tasks are written and read as ever', () => {
+  test('task records match their golden bytes', () => {
     const writer = new TasksRecordWriter();
     writer.add('planner', 'plan', HEAD, BODY, 0, BODY.length);
     writer.forward(5, 12, [{ mailbox: 'reply:asker', type: '', entry: ENTRY }]);
@@ -179,11 +179,11 @@ describe('records of level 1', () => {
   });
 });
 
-describe('records of level 2, which have a schedule,', () => {
+describe('records of feature level 2', () => {
   const schedule = { ...HEAD, kind: Kind.schedule };
   const entry = encodeEntry(schedule, BODY);
 
-  test('are marked, so that an older broker ends instead of delivering it', () => {
+  test('a record with a schedule has version 2, so that an older broker stops instead of delivering it', () => {
     const owner = new OwnerRecordWriter();
     const byOwner = (write: (to: OwnerRecordWriter) => void): number => {
       const joint = new OwnerRecordWriter();
@@ -210,7 +210,7 @@ describe('records of level 2, which have a schedule,', () => {
     expect(byAnyone(() => tasks.put({ mailbox: 'planner', type: '', entry: ENTRY }))).toBe(1);
   });
 
-  test('say when it is due as ever', () => {
+  test('the repeat operation matches its golden bytes', () => {
     const writer = new OwnerRecordWriter();
     writer.repeat(FIRST, 9, 4, 1_800_000_000_000, 1_800_000_060_000);
     const written = writer.finishRecord(0xabcd, { revision: 3, counter: 4 }, 1_800_000_000_000, false);
@@ -222,7 +222,7 @@ describe('records of level 2, which have a schedule,', () => {
   });
 });
 
-/** What brokers tell each other: edges about their sessions, owners about deliveries. */
+/** The golden bytes of the relay protocol: gateway brokers send session operations, and owners deliveries. */
 const EDGE_SAYS =
   '0101000000040302010807060502000000080000006120636c69656e7402010000000200000007000000706c616e6e657203' +
   '0003000000616e6e0104000000050000000100000004000000706c616e01000000020000006964000000c585317a42030100' +
@@ -289,11 +289,11 @@ const OWNERS: Readonly<Record<keyof OwnerVisitor, readonly unknown[]>> = {
   replaced: [1, 2],
 };
 
-// Brokers that don't understand each other break their links: tasks stand still, and some are delivered twice.
+// Incompatible brokers break their links: tasks stall, and some are delivered twice.
 test.each([
-  ['an edge', EdgeOps, EDGE, EDGE_SAYS],
+  ['a gateway broker', EdgeOps, EDGE, EDGE_SAYS],
   ['an owner', OwnerOps, OWNERS, OWNER_SAYS],
-])('during an update %s says to brokers of another version what it has ever said', (_, Ops, said, ever) => {
+])('the operations of %s match their golden bytes, as a rolling upgrade requires', (_, Ops, said, ever) => {
   const writer = new ByteWriter(64);
   const ops = new (Ops as new (sink: OpsSink) => object)({ writer, touch() {} });
   for (const [name, values] of Object.entries(said))

@@ -140,7 +140,7 @@ function readAll(record: Uint8Array): { tag: number; accepted: number; count: nu
 }
 
 describe('a record of tasks', () => {
-  test('is read as it was written, parcels of other shards with their numbers', () => {
+  test('a task record survives the round trip, with the numbers of forwarded outbox messages', () => {
     const writer = new TasksRecordWriter();
     const group = fc.record({
       source: uint16,
@@ -191,7 +191,7 @@ describe('a record of tasks', () => {
     );
   });
 
-  test('takes what fits, and one task however large', () => {
+  test('a task record is limited in size, but always fits one task', () => {
     const writer = new TasksRecordWriter();
     const head = { ...fc.sample(item, 1)[0]!.head, deadline: 0, notBefore: 0 };
     const large = Buffer.alloc(RECORD_BYTES * 2);
@@ -207,7 +207,7 @@ describe('a record of tasks', () => {
     expect(writer.finish(1, 1).length).toBeLessThanOrEqual(RECORD_BYTES + 1024);
   });
 
-  test('cut short or of another kind is an error, never a shorter record', () => {
+  test('a truncated record, or one of another kind, is an error', () => {
     const writer = new TasksRecordWriter();
     fc.assert(
       fc.property(fc.array(item, { minLength: 1, maxLength: 3 }), fc.nat(), (items, cut) => {
@@ -245,7 +245,7 @@ const copied = fc.record({
 });
 const posting = fc.record({ destination: uint16, number: time, mailbox: text, type: text, entry });
 
-/** Anything that an owner may decide. Runs of the same operation are frequent, as in life. */
+/** Any operation of an owner. Runs of the same operation are frequent, as in production. */
 const call: fc.Arbitrary<Call> = fc.oneof(
   {
     weight: 4,
@@ -292,7 +292,7 @@ const call: fc.Arbitrary<Call> = fc.oneof(
   fc.tuple(fc.constant('checkpoint' as const), bytes, uint16, fc.integer({ min: 2, max: 0xffff })),
 );
 
-/** Something that an owner's decisions are told to, and that notes them. */
+/** An `OwnerOperations` that records its calls. */
 function notebook(): { calls: unknown[]; operations: OwnerOperations } {
   const calls: unknown[] = [];
   const operations = new Proxy({} as OwnerOperations, {
@@ -305,7 +305,7 @@ function notebook(): { calls: unknown[]; operations: OwnerOperations } {
   return { calls, operations };
 }
 
-/** With one kind of byte array, so that calls compare. */
+/** Normalizes the type of byte arrays, for comparison. */
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('hex');
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
@@ -317,7 +317,7 @@ function tell(to: OwnerOperations, [operation, ...said]: Call): void {
 }
 
 describe("an owner's record", () => {
-  test('says again what was decided, in order', () => {
+  test('the operations of an owner record survive the round trip, in order', () => {
     const writer = new OwnerRecordWriter();
     const epoch = fc.record({ revision: uint32, counter: uint32 });
     fc.assert(
@@ -341,7 +341,7 @@ describe("an owner's record", () => {
     );
   });
 
-  test('of a later version is refused with what to do, and told apart from what is no record', () => {
+  test('a record of a later version is refused with advice, and distinguished from a corrupt one', () => {
     const writer = new OwnerRecordWriter();
     const record = writer.finishRecord(1, { revision: 1, counter: 1 }, 1, false);
     const tooNew = expect.objectContaining({ code: 'precondition', message: expect.stringContaining('run') });
@@ -353,7 +353,7 @@ describe("an owner's record", () => {
     expect(() => readOwnerHead(record)).toThrow(expect.objectContaining({ code: 'corrupt' }));
   });
 
-  test('cut short is an error, or the decisions up to there', () => {
+  test('a truncated owner record is an error, or yields a prefix of its operations', () => {
     const writer = new OwnerRecordWriter();
     fc.assert(
       fc.property(fc.array(call, { minLength: 1, maxLength: 5 }), fc.nat(), (calls, cut) => {
@@ -364,7 +364,7 @@ describe("an owner's record", () => {
         try {
           readOwner(record.subarray(0, head), cache, operations);
         } catch {
-          // Cut in the middle of a decision.
+          // Truncated in the middle of an operation.
         }
         const whole = calls.map(([operation, ...said]) => [operation, ...said.map(plain)]);
         expect(whole.slice(0, heard.length)).toEqual(heard);
