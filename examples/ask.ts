@@ -1,6 +1,6 @@
 /**
- * `make ask`: finds the passages in a folder of texts that come closest to a question. Agents in Python, each with a
- * neural network, share the work; this one, in TypeScript, asks them.
+ * `make ask`: semantic search in a folder of texts. Python agents, each with an embedding model, share the work; this
+ * TypeScript program publishes their tasks.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -27,20 +27,20 @@ async function main(python = 'python3', question = '', folder?: string): Promise
   const corpus = await readTexts(folder);
   const { texts } = corpus;
   process.stdout.write(skippedFiles(corpus));
-  // Nobody waits any more for what an interrupted run has left.
+  // Discard the tasks of an interrupted run, which have no requester any more.
   rmSync(DATA, { recursive: true, force: true });
   const broker = await startBroker(DATA);
   const stop = new AbortController();
   const embedders = Array.from({ length: EMBEDDERS }, (_, index) =>
     startEmbedder(python, broker.address, `embedder-${index + 1}`, stop.signal),
   );
-  // As long as one of them lives, it does the work of the others, too.
+  // One surviving embedder is enough: it takes over the tasks of the others.
   const allEnded = Promise.all(embedders).then(() => {
-    throw new Error('The embedders have ended, and say why above.');
+    throw new Error('All embedders have exited; see their errors above.');
   });
   try {
     say(
-      `${EMBEDDERS} agents read ${texts.length} texts. The first time, they download their network, 23 MB.`,
+      `${EMBEDDERS} agents read ${texts.length} texts. On the first run, they download their model (23 MB).`,
     );
     await Promise.race([answer(broker.address, question, texts.flatMap(passagesOf)), broker.died, allEnded]);
   } finally {
@@ -49,7 +49,7 @@ async function main(python = 'python3', question = '', folder?: string): Promise
   }
 }
 
-/** Runs an agent in its own process. Resolves when that has ended. */
+/** Runs an agent in its own process. Resolves when the process exits. */
 async function startEmbedder(
   python: string,
   address: string,
@@ -72,7 +72,7 @@ async function answer(address: string, question: string, passages: readonly Pass
     say(`\n${file} (${closeness.toFixed(2)}): ${text}`);
 }
 
-/** Publishes all tasks at once. The broker keeps those that no agent has time for yet. */
+/** Publishes all tasks at once. The broker queues them until an agent is free. */
 async function embedAll(hub: Hub, passages: readonly Passage[]): Promise<number[][]> {
   const bars = createBars(process.stdout);
   const batches = Array.from({ length: Math.ceil(passages.length / BATCH) }, (_, index) =>
@@ -92,7 +92,7 @@ async function embedAll(hub: Hub, passages: readonly Passage[]): Promise<number[
   return all.flat();
 }
 
-/** The vectors of texts. */
+/** The embedding vectors of texts. */
 async function embed(hub: Hub, texts: readonly string[]): Promise<number[][]> {
   const result = await hub.request({ capability: 'embed', payload: texts }, { timeoutMs: TIMEOUT_MS });
   return result.json<number[][]>() ?? [];

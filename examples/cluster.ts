@@ -27,7 +27,7 @@ const AGAIN_MS = 5000;
 let stopping = false;
 let ready = false;
 
-/** Runs a program, and starts it again when it ends. But if that happens before all are ready, stops everything. */
+/** Runs a program, and restarts it when it exits. An exit before the cluster is ready stops everything. */
 function run(name: string, command: string, args: readonly string[]): ChildProcess {
   const child = spawn(command, args, { cwd: ROOT, stdio: ['ignore', 'pipe', 'pipe'], detached: true });
   children.set(name, child);
@@ -39,8 +39,8 @@ function run(name: string, command: string, args: readonly string[]): ChildProce
   child.once('exit', () => {
     children.delete(name);
     if (stopping) return;
-    if (!ready) return void stop(1, `${name} has ended: ${said.trim().split('\n').at(-1) ?? ''}`);
-    process.stderr.write(`${name} has ended; it starts again in ${AGAIN_MS / 1000} s\n`);
+    if (!ready) return void stop(1, `${name} has exited: ${said.trim().split('\n').at(-1) ?? ''}`);
+    process.stderr.write(`${name} has exited; restarting it in ${AGAIN_MS / 1000} s\n`);
     setTimeout(() => stopping || run(name, command, args), AGAIN_MS);
   });
   return child;
@@ -79,7 +79,7 @@ cluster { name: agenthub, listen: "${route(index)}", routes: [${routes}] }
   run(`nats-${index + 1}`, NATS, ['-c', join(dir, 'nats.conf')]);
 }
 
-/** Resolves when the broker serves. */
+/** Resolves when the broker is ready. */
 async function startBroker(index: number): Promise<void> {
   const address = `127.0.0.1:${grpc(index)}`;
   const child = run(`broker-${index + 1}`, process.execPath, [
@@ -90,17 +90,17 @@ async function startBroker(index: number): Promise<void> {
   await once(child.stdout!, 'data');
 }
 
-process.on('SIGINT', () => void stop(0, 'Stopping; once more to be quick.'));
+process.on('SIGINT', () => void stop(0, 'Stopping; press Ctrl-C again to force it.'));
 process.on('SIGTERM', () => void stop(0, 'Stopping.'));
 process.stderr.write(
-  'Starting three NATS servers and three brokers; the first time they elect leaders for a while.\n',
+  'Starting three NATS servers and three brokers; on the first run, leader election takes a while.\n',
 );
 for (const index of SIZE) startNats(index);
 await Promise.all(SIZE.map(startBroker));
 ready = true;
 
 process.stdout.write(`
-${pc.bold('A cluster of three brokers')} on three NATS servers that keep everything three times.
+${pc.bold('A cluster of three brokers')} on three NATS servers with three replicas of all data.
 
   broker-1  localhost:${grpc(0)}  http://localhost:${http(0)}/metrics   pid ${children.get('broker-1')?.pid}
   broker-2  localhost:${grpc(1)}  http://localhost:${http(1)}/metrics   pid ${children.get('broker-2')?.pid}
@@ -108,12 +108,12 @@ ${pc.bold('A cluster of three brokers')} on three NATS servers that keep everyth
 
 In another terminal, in this folder:
 
-  ${pc.cyan('./agenthub cluster')}                               who is there
-  ${pc.cyan('./agenthub shards')}                                who owns which shard
+  ${pc.cyan('./agenthub cluster')}                               list the brokers
+  ${pc.cyan('./agenthub shards')}                                list the shards and their owners
   ${pc.cyan(`./agenthub work type:shout --exec 'tr a-z A-Z'`)}   a worker at broker-1
   ${pc.cyan(`./agenthub task publish type:shout hello --wait --broker localhost:${grpc(2)}`)}
                                                    a task at broker-3
-  ${pc.cyan(`kill -9 ${children.get('broker-1')?.pid}`)}                                    and ask the others again
+  ${pc.cyan(`kill -9 ${children.get('broker-1')?.pid}`)}                                    crash broker-1, then query the others
 
 Ctrl-C stops everything; tasks stay in ${DATA}.
 `);

@@ -23,7 +23,7 @@ async function main(input: string | undefined): Promise<void> {
   process.stdout.write(skippedFiles(corpus));
   mkdirSync(DATA, { recursive: true });
   const broker = await startBroker(DATA);
-  say(`A broker is at ${broker.address}; what it accepts is ${broker.durability} in ${DATA}.`);
+  say(`A broker listens at ${broker.address}, and stores tasks in ${DATA} (${broker.durability}).`);
   try {
     await Promise.race([work(broker.address, corpus), broker.died]);
   } finally {
@@ -32,7 +32,7 @@ async function main(input: string | undefined): Promise<void> {
 }
 
 async function work(address: string, { texts }: Corpus): Promise<void> {
-  // Three connections for three parties, which could as well be three programs on three machines.
+  // Three connections, which could as well belong to three programs on three machines.
   await using summarizers = await connect({ address, client: 'example-summarizers' });
   await using library = await connect({ address, client: 'example-library' });
   await using editor = await connect({ address, client: 'example-editor', agent: 'editor' });

@@ -12,11 +12,11 @@ export interface Bars {
 export interface Bar {
   /** Another step is done. */
   step(note: string): void;
-  /** Says what is happening now. */
+  /** Sets the status text beside the bar. */
   note(note: string): void;
 }
 
-/** Moving bars on a terminal. Elsewhere a line now and then, so that logs stay readable. */
+/** Animated bars on a terminal. Otherwise one line per quarter, so that logs stay readable. */
 export function createBars(stream: NodeJS.WriteStream): Bars {
   return stream.isTTY ? terminalBars(stream) : lines(stream);
 }

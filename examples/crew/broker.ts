@@ -28,7 +28,7 @@ export async function startBroker(dataDir: string): Promise<BrokerProcess> {
   let stopping = false;
   const died = exited.then((code) => {
     if (stopping) return new Promise<never>(() => {});
-    throw new Error(`The broker has ended with code ${code}:\n${complaints().trim()}`);
+    throw new Error(`The broker has exited with code ${code}:\n${complaints().trim()}`);
   });
   const { value: line } = await Promise.race([
     createInterface(child.stdout)[Symbol.asyncIterator]().next(),
@@ -43,7 +43,8 @@ export async function startBroker(dataDir: string): Promise<BrokerProcess> {
       stopping = true;
       child.kill('SIGTERM');
       const code = await exited;
-      if (code !== 0) throw new Error(`The broker did not stop well, code ${code}:\n${complaints().trim()}`);
+      if (code !== 0)
+        throw new Error(`The broker did not stop cleanly, exit code ${code}:\n${complaints().trim()}`);
     },
   };
 }

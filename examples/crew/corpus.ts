@@ -20,21 +20,21 @@ export interface Corpus {
 
 const ROOT = dirname(dirname(import.meta.dirname));
 const OWN_TEXTS = ['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'CHANGELOG.md', 'docs'];
-const ANOTHER = 'Name one with texts: INPUT=path/to/texts';
+const ANOTHER = 'Specify a folder with texts: INPUT=path/to/texts';
 /** How many skipped files are named. */
 const NAMED = 20;
-/** Text files that are not meant for reading. */
+/** Generated text files, which contain no prose. */
 const DRAWN = /\.(svg|map|lock)$/i;
 const IGNORED = new Set(['node_modules', 'dist', 'coverage', 'agenthub-data']);
 
-/** Reads the texts in a folder, or the documents of this project. @throws Complaint if there are none. */
+/** Reads the texts in a folder, or the documents of this project. @throws UsageError if there are none. */
 export async function readTexts(input: string | undefined): Promise<Corpus> {
   if (input === undefined) {
     const own = await readCorpus(
       OWN_TEXTS.map((name) => join(ROOT, name)),
       ROOT,
     );
-    // Only those for people, without the figures beside them.
+    // Only the Markdown pages, without the data files beside them.
     return { texts: own.texts.filter(({ file }) => file.endsWith('.md')), skipped: [] };
   }
   // Only some shells expand the tilde in `make run INPUT=~/notes`.
@@ -42,7 +42,7 @@ export async function readTexts(input: string | undefined): Promise<Corpus> {
   const found = await stat(folder).catch(() => undefined);
   if (found === undefined) throw new Complaint(`There is no folder ${resolve(folder)}. ${ANOTHER}`);
   if (!found.isDirectory())
-    throw new Complaint(`${resolve(folder)} is a file. Name the folder it is in: INPUT=path/to/texts`);
+    throw new Complaint(`${resolve(folder)} is a file. Specify its folder: INPUT=path/to/texts`);
   const corpus = await readCorpus([folder], folder);
   if (corpus.texts.length > 0) return corpus;
   throw new Complaint(`${skippedFiles(corpus)}There are no texts in ${resolve(folder)}. ${ANOTHER}`);

@@ -6,7 +6,7 @@ import type { Card, Shelf } from './librarian.ts';
 import type { Row } from './report.ts';
 import type { Summary } from './summarizer.ts';
 
-/** How many texts are being worked on at a time. */
+/** How many texts are processed concurrently. */
 const AT_A_TIME = 16;
 const TIMEOUT_MS = 60_000;
 
@@ -55,7 +55,7 @@ export async function lookUp(hub: Hub, rows: readonly Row[]): Promise<string | u
   return `The librarian, asked for "${term}": ${where}.`;
 }
 
-/** What the broker has counted since its start, as text. */
+/** The broker's counters and latencies, as text. */
 export async function counts(hub: Hub): Promise<string> {
   const { accepted, completed, failed, dead, redelivered, refused, routing, append } = await hub.call(
     Admin.method.stats,

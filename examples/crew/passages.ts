@@ -7,7 +7,7 @@ export interface Passage {
   readonly text: string;
 }
 
-/** A passage is complete when it has this many words. A network reads no more than about 200 at a time. */
+/** A passage is complete when it has this many words. The embedding model reads at most about 200. */
 const ENOUGH = 60;
 
 /** Cuts a text into passages, between paragraphs. */

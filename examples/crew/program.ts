@@ -1,13 +1,13 @@
-/** An error that is shown by its message alone, because the user can mend it. */
+/** An error that the user can fix. */
 export class Complaint extends Error {}
 
-/** Runs an example. If it fails, says why and exits: with 2 for a {@link Complaint}, otherwise with 1. */
+/** Runs an example. If it fails, prints the message and exits: with 2 for a {@link UsageError}, otherwise with 1. */
 export async function run(main: () => Promise<void>): Promise<void> {
   try {
     await main();
   } catch (error) {
     process.stderr.write(`${printable(error instanceof Error ? error.message : String(error))}\n`);
-    // At once, because clients that are still open would look for their broker for ever.
+    // Exit immediately, because open clients would try to reconnect forever.
     process.exit(error instanceof Complaint ? 2 : 1);
   }
 }

@@ -24,7 +24,7 @@ export function tableOf(rows: readonly Row[], columns: number): string {
   const width = Math.max(100, Math.min(columns, 160));
   const rest = Object.values(WIDTHS).reduce((sum, one) => sum + one, 0) + 6;
   const table = new Table({
-    head: ['text', 'what it says', 'about', 'words', 'took, in ms'],
+    head: ['text', 'summary', 'terms', 'words', 'latency (ms)'],
     colWidths: [WIDTHS.file, width - rest, WIDTHS.terms, WIDTHS.words, WIDTHS.ms],
     wordWrap: true,
     style: { head: [], border: [] },

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { readFile, stat } from 'node:fs/promises';
 
-/** Larger files are hardly meant for people to read. */
+/** Larger files are unlikely to be prose. */
 const MAX_BYTES = 1024 * 1024;
 
 /**

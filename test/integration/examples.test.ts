@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');
 
-describe('make run, on a folder of texts,', () => {
+describe('make run', () => {
   const folder = mkdtempSync(join(tmpdir(), 'agenthub-texts-'));
   const example = (texts: string) => run(process.execPath, [join(ROOT, 'examples/run.ts'), texts]);
 
@@ -24,7 +24,7 @@ describe('make run, on a folder of texts,', () => {
   });
   afterAll(() => rmSync(folder, { recursive: true }));
 
-  test('summarizes each text, names the files that it skips, and prints no escape codes', async () => {
+  test('the example summarizes each text, names the files that it skips, and prints no escape codes', async () => {
     const { stdout } = await example(folder);
     expect(stdout).toContain('Our cat sleeps on the sofa');
     expect(stdout).toContain('7 tasks accepted, 7 completed, 0 failed');
@@ -33,7 +33,7 @@ describe('make run, on a folder of texts,', () => {
     expect(stdout.replaceAll('\n', '')).not.toMatch(/\p{Cc}/u);
   });
 
-  test('says what is wrong with the folder', async () => {
+  test('a missing input folder is reported with exit code 2', async () => {
     await expect(example(join(folder, '\u001b[2Jnone'))).rejects.toMatchObject({
       code: 2,
       stderr: expect.stringMatching(/^There is no folder .*\/ \[2Jnone\. .*INPUT=.*\n$/),
