@@ -6,7 +6,7 @@ import { Cli } from '../src/cli/cli.ts';
 import { createProgram } from '../src/cli/program.ts';
 import { systemClock } from '../src/std/system.ts';
 
-const INTRODUCTION = `# The command line
+const INTRODUCTION = `# Command line
 
 <!-- Written by tools/generate-cli-docs.ts from src/cli; make generate writes it again. -->
 

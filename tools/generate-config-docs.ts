@@ -29,7 +29,7 @@ data:
 
 The configuration file and the files under \`auth\`, \`jwt\`, \`tls\` and \`delivery\` may be UTF-8, or UTF-16 with a byte order
 mark, with LF, CRLF or CR line ends. YAML files may use merge keys (\`<<\`); the top-level keys \`$schema\` and \`x-*\` are
-ignored. So is white space around the value of a variable.`;
+ignored, as is white space around the value of a variable.`;
 
 function sectionText({ name, description, keys }: ConfigSection): string {
   const rows = keys.map(({ key, default: value, description, kind, env, flags }) => {

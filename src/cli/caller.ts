@@ -24,8 +24,8 @@ const TIMEOUT_MS = 30_000;
 const CONNECT_MS = 3_000;
 
 /**
- * Calls a broker without a session. So it also works while the broker starts or drains, when it opens none. Of several
- * brokers it calls the first that is reachable, and stays with that broker as long as it is.
+ * Makes unary calls without a session, so it also works while the broker starts or drains and refuses sessions. Of
+ * several brokers it calls the first reachable one, and keeps using that broker while it stays reachable.
  */
 export class Caller implements Disposable {
   private readonly target: Target;
@@ -68,7 +68,7 @@ export class Caller implements Disposable {
     for (const client of this.clients) client.close();
   }
 
-  /** Connects before the call, because a call that has failed may have had its effect, and can't be sent elsewhere. */
+  /** Connects before the call, because a failed call may have taken effect, and can't be retried on another broker. */
   private async selectClient(): Promise<void> {
     for (const client of new Set([this.current, ...this.clients])) {
       if (!(await connects(client, this.clock.now() + CONNECT_MS))) continue;

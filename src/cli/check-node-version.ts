@@ -2,8 +2,6 @@
 const OLDEST = 24;
 
 if (Number.parseInt(process.versions.node, 10) < OLDEST) {
-  process.stderr.write(
-    `error: AgentHub needs Node ${OLDEST} or newer, and this is ${process.versions.node}\n`,
-  );
+  process.stderr.write(`error: AgentHub needs Node ${OLDEST} or newer; found ${process.versions.node}\n`);
   process.exit(2);
 }

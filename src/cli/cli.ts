@@ -76,7 +76,7 @@ export class Cli {
     const { address, token, namespace, tls } = this.target(command);
     // Loaded on demand, because half of the commands don't need it.
     const { connect } = await import('../client/index.ts');
-    // A {@link Breaker} breaks connections on purpose, which needs no warning.
+    // A fault proxy breaks connections on purpose, which needs no warning.
     const told = through === undefined && warnings(this.terminal.stderr);
     // Read again for each connection: a worker may run for longer than its token or certificate is valid.
     const renewed = (): TlsOptions => {
@@ -102,7 +102,7 @@ export class Cli {
     return new Caller(this.target(command), this.clock);
   }
 
-  /** The address of the one broker that `action` is for. @throws HubError `invalid` if several are configured. */
+  /** The broker address for an `action` that needs a single broker. @throws HubError `invalid` if there are several. */
   singleAddress(command: Command, action: string): string {
     const { address } = this.target(command);
     if (!address.includes(',')) return address;
@@ -113,7 +113,7 @@ export class Cli {
 
   /** Warns, once for each pool, that its contents are missing in the output. */
   miss(pools: readonly string[]): void {
-    for (const pool of pools) this.warnOnce(`${withoutBroker(pool)}. What it holds is not shown`);
+    for (const pool of pools) this.warnOnce(`${withoutBroker(pool)}. Its contents are not shown`);
   }
 
   /** Starts a proxy to the broker that can break connections. */
@@ -147,7 +147,7 @@ export class Cli {
 
 const CLIENT = ['client'];
 
-/** Short, because a person waits. A running broker answers much sooner. */
+/** Short, because a user is waiting. A running broker responds much sooner. */
 const CONNECT_MS = 3_000;
 
 /** Prints warnings about the connection. Commands report the state of tasks themselves. */
@@ -170,7 +170,7 @@ function named(tls: TlsOptions, address: string): TlsOptions {
 
 function tlsOf({ tls, caFile, certFile, keyFile, serverName }: Config['client']): TlsOptions | undefined {
   const options = {
-    ...(caFile === undefined ? {} : { ca: read(caFile, 'the authorities', '--ca-file', pemIn) }),
+    ...(caFile === undefined ? {} : { ca: read(caFile, 'the CA certificates', '--ca-file', pemIn) }),
     ...(certFile === undefined ? {} : { cert: read(certFile, 'the certificate', '--cert-file', pemIn) }),
     ...(keyFile === undefined ? {} : { key: read(keyFile, 'the private key', '--key-file', pemIn) }),
     ...(serverName === undefined ? {} : { serverName }),

@@ -5,17 +5,17 @@ import type { Screen } from '../std/terminal.ts';
 import { colorsOf, printable, printableJson } from '../std/terminal.ts';
 import { note } from './output.ts';
 
-/** The command did what it was asked for, but the outcome is bad. Exit code 3. */
+/** The command has run, but its outcome is negative, such as a denied action or lost tasks. Exit code 3. */
 export class BadOutcome extends Error {}
 
 const BAD_OUTCOME = 3;
 
 /** Help text on exit codes. */
 export const EXIT_CODES = `Exit codes:
-  0  done                                 5  conflict with the current state
-  1  a bug in AgentHub                    6  not allowed: token missing, unknown or without the right
-  2  invalid input                        7  not possible now (unreachable, full or busy): try again
-  3  done, but the outcome is bad:        8  too late, or cancelled
+  0  success                              5  conflict with the current state
+  1  a bug in AgentHub                    6  not authorized: token missing, unknown or lacking permission
+  2  invalid input                        7  unavailable (unreachable, full or busy): try again
+  3  completed with a negative outcome:   8  timed out, or cancelled
      a task failed, a benchmark lost one  9  damaged data
   4  not found`;
 
@@ -26,7 +26,7 @@ export function exitCodeOf(error: unknown): number {
   return error instanceof HubError ? ERRORS[error.code].exit : ERRORS.internal.exit;
 }
 
-/** Prints an error: one line on what has happened and one on what to do, or a line of JSON for programs. */
+/** Prints an error: a message and a hint, or one line of JSON. */
 export function report(
   error: unknown,
   screen: Screen,
@@ -69,11 +69,13 @@ function hintOf(error: unknown): string {
   if (error instanceof BadOutcome || error instanceof TaskFailedError) return '';
   if (!(error instanceof HubError)) return 'this is a bug in AgentHub; --debug prints the stack trace';
   const { code, field, limit, retryAfterMs } = error;
-  // Then it was not a broker who refused, and its tokens are of no use.
+  // If NATS has refused the credentials, a broker token would not help.
   const isNats = field?.startsWith('nats.') === true;
   const hints = [
-    code === 'unauthenticated' && !isNats ? 'give a token with --token or AGENTHUB_CLIENT_TOKEN' : '',
-    code === 'permission' && !isNats ? 'give another token with --token, or ask for a rule' : '',
+    code === 'unauthenticated' && !isNats ? 'pass a token with --token or AGENTHUB_CLIENT_TOKEN' : '',
+    code === 'permission' && !isNats
+      ? 'pass another token with --token, or ask an administrator for a policy rule'
+      : '',
     limit?.includes('.') !== true ? '' : `the limit is ${limit} of the broker's configuration`,
     retryAfterMs === undefined ? '' : `try again in ${Math.ceil(retryAfterMs)} ms`,
   ];

@@ -1,4 +1,4 @@
-/** Formats values for people; programs get them unchanged. */
+/** Human-readable formats. JSON output has the raw values. */
 
 const SIZES = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 

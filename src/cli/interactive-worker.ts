@@ -5,19 +5,19 @@ import { LineDecoder } from './line-decoder.ts';
 import { note, warn } from './output.ts';
 import type { Terminal } from './terminal.ts';
 
-/** Somebody at the terminal who does tasks by hand: sees each payload, and types the result. */
+/** A worker that shows each payload on the terminal, and reads the result from the user. */
 export class InteractiveWorker implements Disposable {
   private readonly terminal: Terminal;
   private readonly decoder = new LineDecoder();
   /** Set while a prompt is open. Lines typed at other times are dropped, so that they answer no unseen task. */
   private onLine: ((line: Line) => void) | undefined;
 
-  /** `left` is called at the end of the input, such as after Ctrl-D. */
+  /** `onEnd` is called at the end of the input, such as after Ctrl-D. */
   constructor(terminal: Terminal, left: () => void) {
     this.terminal = terminal;
-    // The terminal itself lets people correct a line, and turns Ctrl-C into a signal.
+    // The terminal driver provides line editing, and turns Ctrl-C into a signal.
     terminal.stdin.on('data', this.read).once('end', left);
-    note(terminal.stderr, 'Answer each task with a line. Ctrl-C ends it, and gives back what is open.');
+    note(terminal.stderr, 'Answer each task with a line. Ctrl-C stops, and requeues the open task.');
   }
 
   /** Shows a task, and resolves with the next line that is not empty. @throws RetryLater if the task is aborted. */
@@ -27,7 +27,7 @@ export class InteractiveWorker implements Disposable {
     note(stderr, `\n${task.id}${from}: ${Buffer.from(task.payload).toString()}`);
     for (;;) {
       const line = await this.prompt(signal);
-      if (line === undefined) throw new RetryLater(1_000, 'nobody has answered');
+      if (line === undefined) throw new RetryLater(1_000, 'the user has not answered');
       if (line.problem !== undefined)
         warn(stderr, `the answer was not sent: it ${line.problem}; set the terminal to UTF-8`);
       else if (line.text.trim() !== '') return line.text;

@@ -6,7 +6,7 @@ export type Line =
   | { readonly number: number; readonly text: string; readonly problem?: undefined }
   | { readonly number: number; readonly problem: string };
 
-/** The marks of UTF-32 and UTF-16. Input that is a prefix of one does not tell its encoding yet. */
+/** The byte order marks of UTF-32 and UTF-16. The encoding is undecided while the input is a prefix of one. */
 const BYTE_ORDER_MARKS = [Buffer.of(0xff, 0xfe, 0, 0), Buffer.of(0, 0, 0xfe, 0xff), Buffer.of(0xfe, 0xff)];
 
 /** Bounds the memory for input without line endings. No broker accepts a task of this size. */

@@ -26,13 +26,11 @@ export function whole(min: number, max = 1_000_000): (input: string) => number {
 
 const span = { ...duration(0, YEAR_MS), hint: 'such as 500ms, 30s, 1h30m or 7d' };
 
-/**
- * Parses a duration to milliseconds. A unit is required, except for 0: people who type a bare number may well mean
- * seconds.
- */
+/** Parses a duration to milliseconds. A unit is required, except for 0, because a bare number might mean seconds. */
 function aDuration(input: string): number {
   const bare = input.trim();
-  if (Number(bare.replaceAll('_', '')) > 0) throw new InvalidArgumentError(`Say ${bare}s or ${bare}ms.`);
+  if (Number(bare.replaceAll('_', '')) > 0)
+    throw new InvalidArgumentError(`Add a unit: ${bare}s or ${bare}ms.`);
   return as(span)(input);
 }
 
@@ -62,10 +60,10 @@ export function several(input: string, before: readonly string[] = []): readonly
   return [...before, input];
 }
 
-/** Requires either names or `--all`, so that forgetting the names does not mean all. */
+/** Requires either ids or `--all`, so that omitting the ids does not select all tasks. */
 export function checkChoice(ids: readonly string[], all: boolean): void {
   if (ids.length > 0 === all)
-    throw new HubError('invalid', 'name the tasks, or say --all', { field: '--all' });
+    throw new HubError('invalid', 'specify either task ids or --all', { field: '--all' });
 }
 
 /** Formats examples for a command's help: what to type, and what it does. */

@@ -15,10 +15,9 @@ export function figures<T>(head: string, value: (item: T) => string | number): C
   return { head, value, right: true };
 }
 
-/** Writes the results of a command: tables and text for people, JSON for programs. */
+/** Writes the results of a command to standard output, as human-readable text or as JSON. */
 export class Output {
   private readonly stream: Screen;
-  /** Whether the output is for programs. */
   readonly json: boolean;
   readonly colors: Colors;
 
@@ -28,14 +27,14 @@ export class Output {
     this.colors = colorsOf(stream);
   }
 
-  /** Writes a table, or one JSON array. People see `none` instead of an empty table. */
+  /** Writes a table, or one JSON array. An empty table is replaced by `emptyText`. */
   list<T extends object>(items: readonly T[], columns: readonly Column<T>[], none: string): void {
     if (this.json) this.document(items);
     else if (items.length === 0) this.say(printable(none));
     else this.say(this.table(items, columns));
   }
 
-  /** Writes one line per fact, or one JSON object. Empty facts are left out. */
+  /** Writes one line per field, or one JSON object. Empty fields are omitted. */
   item(value: object, facts: Readonly<Record<string, string | number | undefined>>): void {
     if (this.json) return this.document(value);
     const rows = Object.entries(facts).filter(([, fact]) => fact !== undefined && fact !== '');
@@ -44,7 +43,7 @@ export class Output {
       this.say(`${this.colors.dim(printable(name).padEnd(width))}  ${printable(String(fact))}`);
   }
 
-  /** Formats a table without lines, so that it is easy to cut, search and paste. */
+  /** Formats a table without borders, so that it is easy to cut, search and paste. */
   table<T>(items: readonly T[], columns: readonly Column<T>[]): string {
     const rows = items.map((item) =>
       columns.map(({ value }) => printable(String(value(item))).replaceAll(/[\t\n]/g, ' ')),
@@ -73,7 +72,7 @@ export class Output {
     this.say(printableJson(JSON.stringify(value, undefined, 2)));
   }
 
-  /** Writes a line of text as it is, with its colours. Users' text in it must be {@link printable}. */
+  /** Writes a line of text unchanged, with its colours. Untrusted text in it must be {@link printable}. */
   say(text: string): void {
     this.stream.write(`${text}\n`);
   }
@@ -84,12 +83,12 @@ export class Output {
   }
 }
 
-/** Writes a line for people, without control characters. */
+/** Writes a status line, without control characters. */
 export function note(screen: Screen, text: string): void {
   screen.write(`${printable(text)}\n`);
 }
 
-/** Writes a warning for people, without control characters. */
+/** Writes a warning, without control characters. */
 export function warn(screen: Screen, text: string): void {
   screen.write(`${colorsOf(screen).yellow('warning:')} ${printable(text)}\n`);
 }

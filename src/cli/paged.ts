@@ -18,13 +18,13 @@ export async function* paged<T>(ask: (pageToken: string) => Promise<Page<T>>): A
   } while (token !== '');
 }
 
-/** Takes at most `--limit` items. If that is the default, tells the user when there are more. */
+/** Collects at most `--limit` items. If the limit is the default, tells the user when there are more. */
 export async function limited<T>(cli: Cli, command: Command, all: AsyncIterable<T>): Promise<T[]> {
   const { limit } = command.opts<{ readonly limit: number }>();
   const taken: T[] = [];
   for await (const one of all) {
     if (taken.length === limit) {
-      cli.terminal.stderr.write(`These are the first ${limit}, and there are more: --limit shows them.\n`);
+      cli.terminal.stderr.write(`Showing the first ${limit}; raise --limit to see more.\n`);
       break;
     }
     taken.push(one);

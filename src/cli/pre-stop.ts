@@ -40,7 +40,7 @@ function ask(method: string): Promise<Answer> {
     const request =
       url.protocol === 'https:' ? https.request(url, options, receive) : http.request(url, options, receive);
     request.on('error', reject);
-    request.on('timeout', () => request.destroy(new Error(`no answer within ${TIMEOUT_MS / 1000} s`)));
+    request.on('timeout', () => request.destroy(new Error(`no response within ${TIMEOUT_MS / 1000} s`)));
     request.end();
   });
 }
@@ -58,7 +58,7 @@ try {
     await new Promise((resolve) => setTimeout(resolve, ASK_MS));
   }
 } catch (error) {
-  // Kubernetes shows this as an event and continues. The broker drains again when it is told to stop.
+  // Kubernetes records this as an event and continues. The broker also drains on SIGTERM.
   process.stderr.write(`the broker could not be drained: ${(error as Error).message}\n`);
   process.exitCode = 1;
 }

@@ -20,7 +20,7 @@ import { addWork } from './commands/work.ts';
 import { EXIT_CODES } from './failure.ts';
 import { examples, withChoices } from './options.ts';
 
-/** The whole command line, as a tree. */
+/** Builds the tree of all commands. */
 export function createProgram(cli: Cli): Command {
   const { stdout, stderr } = cli.terminal;
   const help = new Help();
@@ -44,17 +44,17 @@ export function createProgram(cli: Cli): Command {
     .addOption(
       withChoices(new Option('-o, --output <format>', 'output format'), ['table', 'json']).default('table'),
     )
-    // What other programs call it.
+    // The conventional spelling in other programs.
     .addOption(new Option('--json').implies({ output: 'json' }).hideHelp())
     .option(
       '--broker <host:port>',
-      'broker to connect to, or several with commas between them (default: client.host and client.port)',
+      'broker to connect to, or a comma-separated list (default: client.host and client.port)',
     )
     .option('--token <token>', 'bearer token; safer in AGENTHUB_CLIENT_TOKEN')
     .option('--token-file <path>', 'file with the bearer token, read again for each connection')
     .option('--namespace <name>', 'namespace to work in, for administrators')
-    .option('--tls', 'use TLS, with the usual certificate authorities')
-    .option('--ca-file <path>', 'use TLS, with these certificate authorities (PEM)')
+    .option('--tls', 'use TLS, with the system root CAs')
+    .option('--ca-file <path>', 'use TLS, with these CA certificates (PEM)')
     .option('--cert-file <path>', 'use TLS, with this client certificate (PEM); needs --key-file')
     .option('--key-file <path>', 'private key of that certificate (PEM)')
     .option('--server-name <name>', "use TLS, and expect this name in the broker's certificate")
@@ -94,7 +94,7 @@ export function createProgram(cli: Cli): Command {
   return program;
 }
 
-/** Verbs that people mix up. Commands answer to both, and their help names one. */
+/** Verbs that are easily confused. Commands accept both, and the help shows one. */
 const SYNONYMS: Readonly<Record<string, string>> = { ls: 'list', list: 'ls', get: 'show', show: 'get' };
 
 function addSynonyms(command: Command): void {

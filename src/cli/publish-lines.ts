@@ -4,7 +4,7 @@ import { HubError, messageOf, toHubError } from '../std/errors.ts';
 import type { Line } from './line-decoder.ts';
 import { LineDecoder } from './line-decoder.ts';
 
-/** The most tasks that wait for their acknowledgement at a time. */
+/** Maximum number of unacknowledged tasks. */
 const BATCH = 1000;
 /** Bytes that are read ahead while a batch is being published. */
 const READ_AHEAD_BYTES = 4 * 1024 * 1024;
@@ -15,7 +15,7 @@ interface Failure {
   readonly error: HubError;
 }
 
-/** What became of a line that was sent. `unconfirmed`: the broker may have stored the task. */
+/** The outcome of publishing a line. `unconfirmed`: the broker may have stored the task. */
 interface Sent {
   readonly number: number;
   readonly outcome: 'accepted' | 'refused' | 'unconfirmed';

@@ -18,10 +18,10 @@ const EXIT_POLL_MS = 20;
 /** How much of a failed command's standard error the requester gets, from its end. */
 const ERROR_BYTES = 2_000;
 const MIB = 1024 * 1024;
-/** No broker takes a larger result (`limits.taskBytes`). */
+/** No broker accepts a larger result (`limits.taskBytes`). */
 const MOST_MIB = 6;
 
-/** Running commands. None may outlive this process, because its tasks go to others. */
+/** Running commands. None may outlive this process, because their tasks are then redelivered. */
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const { pid } of running) killGroup(pid, 'SIGKILL');
@@ -50,7 +50,7 @@ export async function runCommand(
   // In its own process group, so that everything that the shell has started can be stopped, too.
   const child = spawn('/bin/sh', ['-c', command], { env: { ...env, ...facts }, detached: true });
   if (child.pid === undefined) {
-    // This machine has no process or file descriptor left, for example. The task can't help that.
+    // For example, the machine is out of processes or file descriptors. That is not the task's fault.
     const [error] = (await once(child, 'error')) as [Error];
     throw new RetryLater(BUSY_MS, `the command can't be started: ${error.message}`);
   }
@@ -101,7 +101,7 @@ export async function runCommand(
       );
     }
     if (code === 0) return Buffer.concat(output);
-    const what = killedBy === null ? `ended with ${code}` : `was ended by ${killedBy}`;
+    const what = killedBy === null ? `exited with code ${code}` : `was killed by ${killedBy}`;
     const message = `the command ${what}${complaint === '' ? '' : `: ${complaint.trim().toWellFormed()}`}`;
     if (code === BUSY) throw new RetryLater(BUSY_MS, message);
     const failure = code === FOR_GOOD ? new PermanentError(message) : new Error(message);

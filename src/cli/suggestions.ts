@@ -6,9 +6,7 @@ import type { Cli } from './cli.ts';
 import { note } from './output.ts';
 import { listTasks } from './tasks.ts';
 
-/**
- * Tells people who have found nothing at the agent `shout` that there is something at `type:shout`, if they may know.
- */
+/** After an empty result for the agent `shout`, prints a hint if `type:shout` has matching tasks. */
 export async function hintAtCapability(
   cli: Cli,
   command: Command,
@@ -20,10 +18,10 @@ export async function hintAtCapability(
   const capability = capabilityMailbox(agent);
   try {
     for await (const _ of listTasks(cli, broker, { ...query, mailbox: capability, pageSize: 1 })) {
-      note(cli.terminal.stderr, `hint: there are some at ${capability}`);
+      note(cli.terminal.stderr, `hint: ${capability} has matching tasks`);
       return;
     }
   } catch {
-    // What was asked for has been answered.
+    // The hint is optional, and the caller may lack permission for the capability.
   }
 }

@@ -40,6 +40,6 @@ export function sweeps(
     });
 }
 
-/** Deletes tasks for good. */
+/** Deletes tasks permanently. */
 export const purge: Sweep = async (broker, mailbox, taskIds) =>
   (await broker.call(Admin.method.purgeMailbox, { mailbox, taskIds })).purged;

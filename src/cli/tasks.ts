@@ -46,7 +46,7 @@ export function listTasks(cli: Cli, broker: Caller, query: TaskQuery): AsyncIter
   );
 }
 
-/** Shows a list of tasks. People see `none` instead of an empty one. */
+/** Prints a list of tasks. An empty table is replaced by `emptyText`. */
 export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[], none: string): void {
   const output = cli.output(command);
   if (output.json) return output.document(tasks.map(taskView));

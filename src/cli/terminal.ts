@@ -14,7 +14,7 @@ export interface Terminal {
   untilInterrupted(): Interruption;
 }
 
-/** A handler for signals. */
+/** A registered signal handler. Disposing of it restores the default behaviour. */
 export interface Interruption extends Disposable {
   readonly signal: AbortSignal;
 }
@@ -37,8 +37,7 @@ export function terminalOf(self: NodeJS.Process): Terminal {
     untilInterrupted() {
       const controller = new AbortController();
       const interrupt = (name: keyof typeof SIGNALS): void => {
-        // When a terminal closes, both the shell and the kernel send SIGHUP, so a second one is not a request to
-        // hurry.
+        // When a terminal closes, both the shell and the kernel send SIGHUP, so a second SIGHUP does not force an exit.
         if (controller.signal.aborted && name !== 'SIGHUP') self.exit(128 + SIGNALS[name]);
         controller.abort(name);
       };

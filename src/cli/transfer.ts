@@ -8,16 +8,16 @@ import { sleep } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import type { ImportedTask } from '../wire/gen/agenthub/v1/admin_pb.ts';
 
-/** Most tasks and bytes in one call, unless a single task is larger. */
+/** Maximum tasks and bytes in one call, unless a single task is larger. */
 const BATCH = 1000;
 const BATCH_BYTES = 1024 * 1024;
-/** Interval of checks whether decisions have reached the log, in milliseconds. */
+/** Interval of checks whether pending transitions have reached the log, in milliseconds. */
 const LOOK_MS = 20;
 
-/** Sends tasks to their new broker. Resolves with those that it refuses for good, by index. */
+/** Sends tasks to the target broker. Resolves with the permanent refusals, by index. */
 export type Bring = (tasks: readonly ImportedTask[]) => Promise<ReadonlyMap<number, HubError>>;
 
-/** Number of items that have arrived. */
+/** Number of items that the target broker has accepted. */
 export interface Arrived {
   tasks: number;
   results: number;
@@ -32,9 +32,9 @@ interface Found {
 }
 
 /**
- * Moves all tasks of a broker that delivers nothing into another one. What has arrived there ends here, so an
- * interrupted transfer can be continued. At most the last call is then repeated, and the other broker ignores
- * duplicates.
+ * Moves all tasks of a source broker, which delivers nothing, to a target broker. A task that the target has accepted
+ * is ended at the source, so an interrupted transfer can be resumed. At most the last call is then repeated, and the
+ * target ignores the duplicates.
  */
 export class Transfer {
   readonly arrived: Arrived = { tasks: 0, results: 0, deadLetters: 0 };
@@ -51,7 +51,7 @@ export class Transfer {
     this.bring = bring;
   }
 
-  /** Number of tasks, results and dead letters that are still here. */
+  /** Number of tasks, results and dead letters that are still at the source. */
   get left(): number {
     return this.broker.owners.reduce((sum, { state }) => sum + state.tasks.count, 0);
   }
@@ -68,7 +68,7 @@ export class Transfer {
     }
   }
 
-  /** Whether there are tasks to move, or results on their way between shards. */
+  /** Whether there are tasks to move, or results in transit between shards. */
   private isBusy(): boolean {
     return this.broker.owners.some((owner) => {
       const { tasks, outbox } = owner.state;

@@ -16,12 +16,12 @@ export function payloadView({ payload, contentType }: Carrier): object {
   return { ...(contentType === '' ? {} : { contentType }), ...text };
 }
 
-/** Whether the broker still has the task: of one that has ended it knows only how. */
+/** Whether the broker still stores the task. Of a finished task it knows only the outcome. */
 function isKept({ acceptedAtMs }: TaskInfo): boolean {
   return acceptedAtMs > 0;
 }
 
-/** Whether a kept result says more than the task, which also shows why it was given up. */
+/** Whether to show the kept result. A dead letter's own fields already include its error. */
 function isAnswered(info: TaskInfo): info is TaskInfo & { readonly result: TaskResult } {
   return info.result !== undefined && info.state !== 'dead';
 }
@@ -55,7 +55,7 @@ export function taskView(info: TaskInfo): object {
   };
 }
 
-/** A task as facts for people. */
+/** A task as human-readable fields. */
 export function taskFacts(info: TaskInfo, now: number): Record<string, string | number | undefined> {
   const { notBeforeMs, deadlineMs, heldSinceMs, deadAtMs, progress, task } = info;
   const ago = (ms: number): string => `${time(ms)} (${span(now - ms)} ago)`;
@@ -78,7 +78,7 @@ export function taskFacts(info: TaskInfo, now: number): Record<string, string | 
       progress === undefined
         ? undefined
         : `${progress.percent} % ${progress.message} (${span(now - progress.updatedAtMs)} ago)`,
-    died: deadAtMs === undefined ? undefined : ago(deadAtMs),
+    'dead since': deadAtMs === undefined ? undefined : ago(deadAtMs),
     reason: info.deadReason,
     error: info.deadError,
     stack: info.deadStack,
@@ -128,10 +128,10 @@ function progressView(progress: TaskProgress): object {
   return { percent, message, executor, updatedAt: time(updatedAtMs), ...payloadView(progress) };
 }
 
-/** A payload for people: its text, or its size if it is not text. */
+/** A human-readable payload: its text, or its size if it is binary. */
 export function shown({ payload }: Carrier): string {
   const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.byteLength);
-  return isUtf8(bytes) ? bytes.toString() : `(${bytes.length} bytes that are no text)`;
+  return isUtf8(bytes) ? bytes.toString() : `(${bytes.length} bytes of binary data)`;
 }
 
 function headerText(headers: Readonly<Record<string, string>>): string {

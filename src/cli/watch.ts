@@ -8,10 +8,10 @@ import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from './cli.ts';
 import { sentenceOf } from './commands/task-why.ts';
 
-/** Most tasks are done before that. */
+/** Long enough that most tasks finish before the first poll. */
 const LOOK_MS = 2_000;
 
-/** Tells a person who waits for a result about progress, and what the task is waiting for. */
+/** Shows the progress of a task, and what it is waiting for, while the user waits for its result. */
 export class Watch implements Disposable {
   private readonly hub: Hub;
   private readonly task: { readonly to: string; readonly id: string };

@@ -2,24 +2,24 @@ import type { TaskCause, TaskInfo } from './task-query.ts';
 
 const WAITS: Readonly<Record<TaskCause, string>> = {
   unknown: '',
-  turn: 'it is in line',
+  turn: 'waiting in the queue',
   delay: 'delayed by its publisher',
-  backoff: 'tried again later',
-  'no-worker': 'nobody works on it',
-  type: 'no worker takes its type',
+  backoff: 'waiting for a retry',
+  'no-worker': 'no workers',
+  type: 'no worker accepts its type',
   credit: 'all workers are busy',
   work: '',
   log: 'the log is almost full',
   owner: 'the broker is not ready',
   ending: '',
   throttle: 'throttled',
-  suspect: 'its last workers have died',
+  suspect: 'suspected of crashing workers',
 };
 
-/** Longest reason in a list. Errors of models may quote pages of their input. */
+/** Maximum length of a reason in a list. Errors of models may quote pages of their input. */
 const REASON = 200;
 
-/** In a few words, why a task waits or was given up; empty if it runs. */
+/** A short description of why a task waits or was dead-lettered; empty if it is running. */
 export function whyOf({ waitsFor, deadReason, deadError, repeat, notBeforeMs }: TaskInfo): string {
   if (repeat)
     return `repeats ${repeat.cron} ${repeat.timeZone}, next ${new Date(notBeforeMs ?? 0).toISOString()}`;
@@ -28,7 +28,7 @@ export function whyOf({ waitsFor, deadReason, deadError, repeat, notBeforeMs }: 
   return reason.length > REASON ? `${reason.slice(0, REASON)}…` : reason;
 }
 
-/** Leaves out results that wait in reply mailboxes, because people look for tasks. */
+/** Filters out the results that wait in reply mailboxes, which a list of tasks should not show. */
 export async function* withoutResults(tasks: AsyncIterable<TaskInfo>): AsyncGenerator<TaskInfo, undefined> {
   for await (const task of tasks) if (!task.mailbox.startsWith('reply:')) yield task;
 }

@@ -35,7 +35,7 @@ export function writtenIn(text: string): unknown {
   return document.toJS() as unknown;
 }
 
-/** The parser does not take a lone CR for a line end. */
+/** The YAML parser does not treat a lone CR as a line ending. */
 function withLineFeeds(text: string): string {
   return linesIn(text).join('\n');
 }

@@ -10,7 +10,7 @@ export interface ConfigKey {
   readonly env: readonly string[];
   /** Flags without dashes. The first is derived from the key, the others are short forms. Clients have only these. */
   readonly flags: readonly string[];
-  /** Default value as a person would write it; empty if there is none. */
+  /** Default value in its written form; empty if there is none. */
   readonly default: string;
   readonly kind: AnyKind;
   readonly description: string;
@@ -35,7 +35,7 @@ export const BROKER_FLAG = 'broker';
 /** Prefix of our environment variables. */
 export const ENV_PREFIX = 'AGENTHUB_';
 
-/** Variables that the first AgentHub used, and that may still be set. */
+/** Variables of the Go AgentHub, which existing deployments may still set. */
 const ENV_ALIASES: Readonly<Record<string, readonly string[]>> = {
   'http.port': ['BROKER_HEALTH_PORT'],
   'service.version': ['SERVICE_VERSION'],
@@ -70,7 +70,7 @@ export function describeConfig(): readonly ConfigSection[] {
       top.push(describeKey(name, part));
     }
   }
-  return [{ name: '', description: 'What concerns all of it.', keys: top }, ...sections];
+  return [{ name: '', description: 'Top-level keys.', keys: top }, ...sections];
 }
 
 /** All configuration keys. */

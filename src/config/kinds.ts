@@ -13,7 +13,7 @@ export interface Kind<T> {
   readonly secret: boolean;
   /** Parses a value; undefined if it is not accepted. `input` is never undefined or null. */
   parse(input: unknown): T | undefined;
-  /** Formats a value for people. {@link parse} accepts the result, unless the value is secret. */
+  /** Formats a value for display. {@link parse} accepts the result, unless the value is secret. */
   format(value: T): string;
 }
 
@@ -22,7 +22,7 @@ export interface AnyKind extends Omit<Kind<unknown>, 'format'> {
   format(value: never): string;
 }
 
-/** The largest number that is exact. */
+/** The upper bound of a value without a limit. */
 export const UNBOUNDED = Number.MAX_SAFE_INTEGER;
 
 /** Advice for error messages about values that are not accepted. */
@@ -35,7 +35,7 @@ export function isScalar(value: unknown): value is string | number | boolean {
   return typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean';
 }
 
-/** The non-empty items of a list, or of one text separated by commas. Undefined if an item is not a scalar. */
+/** The non-empty items of a list, or of a comma-separated string. Undefined if an item is not a scalar. */
 export function itemsOf(input: unknown): readonly string[] | undefined {
   const given: readonly unknown[] = typeof input === 'string' ? input.split(',') : [input].flat();
   const items = given.filter((item) => item !== null);
@@ -50,10 +50,10 @@ export function scalarText(input: unknown): string {
 
 const plain = { hint: '', secret: false, format: String } as const;
 
-/** A text that is not empty. */
+/** A non-empty string. */
 export const text: Kind<string> = {
   ...plain,
-  accepts: 'a text',
+  accepts: 'a string',
   format: redactUrl,
   parse: (input) => {
     const value = typeof input === 'number' ? String(input) : input;
@@ -74,11 +74,11 @@ export const httpAddress: Kind<string> = {
 /** A password or similar, of any characters. */
 export const secret: Kind<string> = { ...text, secret: true, format: () => '(hidden)' };
 
-/** Several texts: a list, or one text separated by commas. */
+/** Several strings: a list, or one comma-separated string. */
 export const texts: Kind<readonly string[]> = {
   ...plain,
-  accepts: 'one or more texts',
-  hint: 'with commas between them',
+  accepts: 'one or more strings',
+  hint: 'comma-separated',
   parse: (input) => {
     const list = itemsOf(input);
     return list !== undefined && list.length > 0 ? list : undefined;
@@ -116,7 +116,7 @@ export const flag: Kind<boolean> = {
 /** A TCP port, also written as in Go: `:50051`. */
 export const port: Kind<number> = {
   ...plain,
-  accepts: 'a port from 0 (any free one) to 65535',
+  accepts: 'a port from 0 (any free port) to 65535',
   parse: (input) => {
     const digits = /^:?(\d{1,5})$/.exec(scalarText(input))?.[1];
     const value = Number(digits);
@@ -167,7 +167,7 @@ export function countOrCores(max: number, cores: number): Kind<number> {
   return {
     ...whole,
     accepts: `${whole.accepts}, or auto`,
-    hint: 'auto: as many as there are cores',
+    hint: 'auto: one per core',
     parse: (input) =>
       scalarText(input).toLowerCase() === 'auto' ? Math.min(max, Math.max(1, cores)) : whole.parse(input),
   };
@@ -216,7 +216,7 @@ export function sizeOrShare(min: number, total: number): Kind<number> {
   const bytes = size(min, UNBOUNDED);
   return {
     ...bytes,
-    accepts: 'a size, or a share in percent',
+    accepts: 'a size, or a percentage',
     hint: 'such as 2GiB or 70%',
     parse: (input) => {
       const percent = /^(\d{1,3}(?:\.\d+)?)\s*%$/.exec(scalarText(input))?.[1];
@@ -229,11 +229,11 @@ export function sizeOrShare(min: number, total: number): Kind<number> {
 
 const TOKEN = /^(?=.{16,1024}$)[\w\-.~+/]+=*$/;
 
-/** A bearer token, with the characters of RFC 6750 §2.1. Shorter ones than 16 characters could be guessed. */
+/** A bearer token, with the characters of RFC 6750 §2.1. Fewer than 16 characters could be guessed. */
 export const token: Kind<string> = {
   secret: true,
   accepts: 'a token of 16 to 1024 letters, digits and -._~+/=',
-  hint: 'make one with: openssl rand -hex 16',
+  hint: 'generate one with: openssl rand -hex 16',
   parse: (input) => {
     const value = scalarText(input);
     return TOKEN.test(value) ? value : undefined;
@@ -241,7 +241,7 @@ export const token: Kind<string> = {
   format: () => '(hidden)',
 };
 
-/** Several tokens: a list, or one text separated by commas. */
+/** Several tokens: a list, or one comma-separated string. */
 export const tokens: Kind<readonly string[]> = {
   ...token,
   accepts: 'tokens, each of 16 to 1024 letters, digits and -._~+/=',
@@ -252,7 +252,7 @@ export const tokens: Kind<readonly string[]> = {
   format: (list) => (list.length === 0 ? '' : `(${list.length} hidden)`),
 };
 
-/** Those of the values that are accepted, as the beginning of a hint. */
+/** The start of a hint, with the examples that are in range. */
 function examples(values: readonly string[], parse: Kind<unknown>['parse']): string {
   const accepted = values.filter((value) => parse(value) !== undefined);
   return accepted.length === 0 ? '' : `such as ${accepted.join(', ').replace(/, ([^,]+)$/, ' or $1')}; `;

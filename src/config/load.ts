@@ -40,7 +40,7 @@ export interface LoadedConfig {
 /** One line of `agenthub config show`. */
 export interface ConfigRow {
   readonly key: string;
-  /** The value for people. Secrets are hidden; unset values are empty. */
+  /** The formatted value. Secrets are hidden; unset values are empty. */
   readonly value: string;
   readonly source: string;
 }
@@ -214,16 +214,20 @@ function fromFile(keys: readonly ConfigKey[], path: string): Map<string, Setting
     if (node === null || node === undefined) return;
     const kind = known.get(prefix);
     if (kind !== undefined) {
-      // A password such as 0123 is no number. But numbers can be written in ways that only YAML understands.
+      // Prefer the written text, so that a password such as 0123 stays a string. Some number formats need YAML's
+      // parser.
       const input = kind.parse(written) === undefined ? node : written;
       settings.set(prefix, { input, source });
     } else if (typeof node === 'object' && !Array.isArray(node)) {
       for (const [name, inner] of Object.entries(node))
         walk(prefix === '' ? name : `${prefix}.${name}`, inner, member(written, name));
     } else if (prefix === '') {
-      throw new HubError('invalid', `${source} must hold keys and values, as in: grpc: { port: 50051 }`);
+      throw new HubError(
+        'invalid',
+        `${source} must be a map of keys and values, as in: grpc: { port: 50051 }`,
+      );
     } else if (keys.some(({ key }) => key.startsWith(`${prefix}.`))) {
-      throw malformed(prefix, source, 'must hold keys and values');
+      throw malformed(prefix, source, 'must be a map of keys and values');
     } else {
       throw unknown('key', prefix, closest(prefix, known.keys()), ` in ${source}`);
     }

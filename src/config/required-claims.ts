@@ -20,7 +20,7 @@ export const requiredClaims: Kind<RequiredClaims> = {
     const claims = new Map<string, readonly string[]>();
     for (const [claim, given] of entries) {
       const values = [given].flat().map(scalarText);
-      // Ignoring a claim without values would admit everybody.
+      // Ignoring a claim without values would accept every token of the issuer.
       if (claim === '' || values.length === 0 || values.includes('')) return undefined;
       claims.set(claim, [...(claims.get(claim) ?? []), ...values]);
     }

@@ -42,7 +42,7 @@ const HOUR = 3600 * SECOND;
 const DAY = 24 * HOUR;
 const YEAR = 365 * DAY;
 
-/** Room for everything in a message besides its largest task. */
+/** Allowance for the fields of a message other than its largest task. */
 const ENVELOPE = 64 * KIB;
 
 /** With more processes than this, use several machines. */
@@ -60,7 +60,7 @@ export type Config = z.output<ReturnType<typeof configSchema>>;
 export function configSchema(memoryBytes: number, cores = 1) {
   return z
     .strictObject({
-      service: section('How this broker is named.', {
+      service: section('The identity of this broker.', {
         name: optional(text, 'Name of this broker in logs, metrics and `/capacity`. Default: the host name.'),
         version: optional(text, 'Version that health checks report. Default: that of the package.'),
         environment: key(
@@ -73,35 +73,35 @@ export function configSchema(memoryBytes: number, cores = 1) {
         host: key(
           text,
           '127.0.0.1',
-          'Address to listen on. Other than loopback needs tokens, or `insecure`.',
+          'Address to listen on. A non-loopback address requires credentials, or `insecure`.',
         ),
         port: key(port, '50051', 'Port to listen on.'),
         maxMessageBytes: key(
           size(64 * KIB, 64 * MIB),
           '8MiB',
-          'Largest message accepted, which may be a batch.',
+          'Largest message accepted, after decompression. A message may be a batch.',
         ),
-        keepaliveMs: key(duration(SECOND, DAY), '30s', 'Silence after which a connection is pinged.'),
+        keepaliveMs: key(duration(SECOND, DAY), '30s', 'Idle time before a keepalive ping is sent.'),
         keepaliveTimeoutMs: key(
           duration(100, HOUR),
           '10s',
-          'Time to answer a ping before the connection counts as lost.',
+          'Time to answer a keepalive ping before the connection is closed.',
         ),
         maxConnectionAgeMs: key(
           duration(SECOND, YEAR),
           '30m',
-          'Age at which a connection takes no new calls, so that clients spread over brokers (± 10 % at random).',
+          'Age at which a connection gets GOAWAY and takes no new calls, so that clients spread over brokers (± 10 % jitter). Above 22 days: no limit.',
         ),
         maxConnectionAgeGraceMs: key(
           duration(0, YEAR),
           '0',
-          'Time that running calls have after that. 0: no limit.',
+          'Time that running calls may continue after `grpc.maxConnectionAgeMs`. 0, or above 22 days: no limit.',
         ),
         maxConcurrentStreams: key(count(1, 1_000_000), '1000', 'Concurrent calls on one connection.'),
         maxConnections: key(
           count(1, 1_000_000),
           '10000',
-          'Open connections, at most half as many as the process may have open files. At nine tenths of it, the oldest ones without calls are closed.',
+          'Open connections, capped at half the open-file limit of the process. Above 90 % of it, the oldest idle connections are closed.',
         ),
         idleTimeoutMs: key(
           duration(SECOND, YEAR),
@@ -111,32 +111,32 @@ export function configSchema(memoryBytes: number, cores = 1) {
         requestTimeoutMs: key(
           duration(50, DAY),
           '30s',
-          'Time for a request, or the first message of a stream, to arrive completely, and for a client to read an answer.',
+          'Time for a request, or the first message of a stream, to arrive completely, and for a client to read a unary response.',
         ),
         maxConnectionBytes: key(
           size(MIB, UNBOUNDED),
           '64MiB',
-          'Memory for incomplete requests and unread answers of one connection, which is closed beyond it.',
+          'Memory for the requests and unread responses of one connection. Beyond it, the newest large calls are refused.',
         ),
         maxBufferBytes: key(
           sizeOrShare(16 * MIB, memoryBytes),
           '20%',
-          'The same for all connections together, including their own overhead. Beyond it the largest connection is closed.',
+          'Memory for the requests and unread responses of all connections. Beyond it, the newest large calls of the fullest connection are refused.',
         ),
         maxResetsPerSecond: key(
           count(1, 1_000_000),
           '200',
-          'Calls a second on one connection that are reset (cancelled, for example) or refused as unauthenticated. Bursts of ten seconds are allowed.',
+          'Has no effect, and is accepted for compatibility. Node.js applies a fixed limit to stream resets.',
         ),
         maxPingsPerSecond: key(
           count(1, 1_000_000),
           '1000',
-          'Pings and settings a second from one connection, without pings that follow a message to it. Bursts of ten seconds are allowed.',
+          'Has no effect, and is accepted for compatibility. Node.js applies a fixed limit to unanswered pings.',
         ),
         penaltyMs: key(
           duration(0, 60 * SECOND),
           '1s',
-          'Time between new connections from an address, for a minute after one of them was closed for abuse. 0: none.',
+          'Has no effect, and is accepted for compatibility. Clients are not penalized by address.',
         ),
         handshakeTimeoutMs: key(
           duration(50, HOUR),
@@ -148,63 +148,66 @@ export function configSchema(memoryBytes: number, cores = 1) {
         host: key(
           text,
           '127.0.0.1',
-          'Address to listen on. Other than loopback needs tokens, or `insecure`.',
+          'Address to listen on. An address other than loopback needs tokens, or `insecure`.',
         ),
         port: key(port, '8080', 'Port to listen on.'),
         privateHost: key(
           text,
           '127.0.0.1',
-          'Address of `privatePort`. Other than loopback needs tokens, or `insecure`.',
+          'Address of `privatePort`. An address other than loopback needs tokens, or `insecure`.',
         ),
         privatePort: optional(
           port,
-          'Port for everything except health, which is then all that `port` answers. Default: `port` answers everything.',
+          'Port for all routes except health checks; `port` then serves only health checks. Default: `port` serves all routes.',
         ),
-        maxConnections: key(count(1, 100_000), '1000', 'Open connections.'),
+        maxConnections: key(count(1, 100_000), '1000', 'Maximum number of open connections.'),
         maxBodyBytes: key(size(0, MIB), '64KiB', 'Largest request body.'),
         requestTimeoutMs: key(duration(100, HOUR), '10s', 'Time for a request to arrive completely.'),
         idleTimeoutMs: key(duration(100, HOUR), '5s', 'Time that a connection stays open between requests.'),
       }),
-      tls: section('Encryption of both ports. Without a certificate they speak plain text.', {
+      tls: section('TLS for the gRPC and HTTP ports. Without a certificate they use plaintext.', {
         certFile: optional(text, 'Certificate chain, PEM.'),
         keyFile: optional(text, 'Private key of the certificate, PEM.'),
-        clientCaFile: optional(text, 'Authorities that sign the certificates of gRPC clients, PEM.'),
+        clientCaFile: optional(text, 'CA certificates that verify gRPC clients (mutual TLS), PEM.'),
         clientCertificates: key(
           oneOf('require', 'request'),
           'require',
-          'With `clientCaFile`: whether gRPC clients must present a certificate, or may. On the HTTP port they always may.',
+          'With `clientCaFile`: whether a client certificate is required or optional for gRPC. On the HTTP port it is always optional.',
         ),
         reloadMs: key(
           duration(50, DAY),
           '10s',
-          'How often to check the files for changes. New connections get the new certificate; existing ones stay.',
+          'How often to check the files for changes. New connections get the new certificate; existing connections stay open.',
         ),
       }).superRefine((tls, check) => {
         together(check, tls, 'certFile', 'keyFile');
         if (tls.clientCaFile !== undefined) together(check, tls, 'clientCaFile', 'certFile');
       }),
       auth: section(
-        'Who may connect, and what they may do. By default only clients on this machine may connect.',
+        'Authentication and authorization. By default only clients on this machine may connect.',
         {
           tokens: key(tokens, '', 'Bearer tokens of agents.'),
           tokensFile: optional(
             text,
-            'File with more of them, one a line: the token or its `sha256:` hash, then optionally a name and groups. Reloaded when it changes.',
+            'File with more agent tokens, one per line: the token or its `sha256:` hash, then optionally a name and groups. Reloaded when it changes.',
           ),
           adminTokens: key(
             tokens,
             '',
             'Bearer tokens of administrators. Without any, clients that connect from 127.0.0.1 or ::1 are administrators.',
           ),
-          adminTokensFile: optional(text, 'File with more of them, in the format of `auth.tokensFile`.'),
+          adminTokensFile: optional(
+            text,
+            'File with more administrator tokens, in the format of `auth.tokensFile`.',
+          ),
           certificates: key(
             oneOf('none', 'cn', 'dns', 'uri'),
             'none',
-            'Which part of a client certificate (`tls.clientCaFile`) names the principal: the common name, or the first alternative name of that kind.',
+            'Which part of a client certificate (`tls.clientCaFile`) names the principal: the common name, or the first subject alternative name (SAN) of that type.',
           ),
           policyFile: optional(
             text,
-            'File with rules for who may do what. Without one, agents may do everything except administer. Reloaded when it changes.',
+            'File with the authorization policy. Without one, agents may do everything except administer. Reloaded when it changes.',
           ),
           namespacesFile: optional(
             text,
@@ -217,8 +220,8 @@ export function configSchema(memoryBytes: number, cores = 1) {
         {
           issuer: optional(text, 'Issuer (`iss`) of the tokens. Without it JWTs are not accepted.'),
           audience: key(texts, 'agenthub', 'Accepted audiences (`aud`).'),
-          jwks: optional(text, 'Keys of the issuer: a URL, or a file, which is reloaded when it changes.'),
-          caFile: optional(text, 'Authorities that sign the certificate of that URL, PEM.'),
+          jwks: optional(text, 'JWKS of the issuer: a URL, or a file, which is reloaded when it changes.'),
+          caFile: optional(text, 'CA certificates that verify the `jwks` URL, PEM.'),
           clockSkewMs: key(
             duration(0, HOUR),
             '30s',
@@ -230,10 +233,14 @@ export function configSchema(memoryBytes: number, cores = 1) {
             'Claims that a token must have, each with one of its accepted values. With a public issuer, set this or `auth.policyFile`.',
           ),
           nameClaim: key(text, 'sub', 'Claim with the name of the agent.'),
-          groupsClaim: key(text, 'groups', 'Claim with its groups: a string, or a list of strings.'),
+          groupsClaim: key(
+            text,
+            'groups',
+            'Claim with the groups of the agent: a string, or a list of strings.',
+          ),
           namespaceClaim: optional(
             text,
-            'Claim with its namespace. Without it `auth.namespacesFile` decides.',
+            'Claim with the namespace of the agent. Without it `auth.namespacesFile` decides.',
           ),
         },
       ).superRefine((jwt, check) => {
@@ -254,9 +261,9 @@ export function configSchema(memoryBytes: number, cores = 1) {
           ),
           jwks: optional(
             text,
-            'Keys of the issuer: a URL or a file. Default: the API server of the cluster that the broker runs in.',
+            'JWKS of the issuer: a URL or a file. Default: the API server of the cluster that the broker runs in.',
           ),
-          caFile: optional(text, 'Authorities that sign the certificate of that URL, PEM.'),
+          caFile: optional(text, 'CA certificates that verify the `jwks` URL, PEM.'),
           clockSkewMs: key(
             duration(0, HOUR),
             '30s',
@@ -266,7 +273,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
       ),
       insecure: key(flag, 'false', 'Whether to accept agents without any credentials, from anywhere.'),
       log: section('What the broker logs to standard error.', {
-        level: key(logLevel, 'info', 'Least important level to log.'),
+        level: key(logLevel, 'info', 'Minimum level to log.'),
         format: key(oneOf('auto', 'json', 'pretty'), 'auto', '`auto`: pretty on a terminal, otherwise JSON.'),
       }),
       data: section('Where tasks are stored.', {
@@ -279,14 +286,14 @@ export function configSchema(memoryBytes: number, cores = 1) {
         sync: key(
           oneOf('always', 'interval', 'none'),
           'always',
-          'When to flush the log to the device: before every acknowledgement, at an interval, or never.',
+          'When to flush the log to disk (fsync): before every acknowledgement, at an interval, or never.',
         ),
         syncIntervalMs: key(
           duration(1, 60 * SECOND),
           '100ms',
           'Time between flushes if `sync` is `interval`.',
         ),
-        segmentBytes: key(size(MIB, GIB), '64MiB', 'Size of one file of the log.'),
+        segmentBytes: key(size(MIB, GIB), '64MiB', 'Size of one segment file of the log.'),
         maxBytes: key(size(0, UNBOUNDED), '0', 'Largest size of the log. 0: two thirds of the disk.'),
       }),
       nats: section('Where tasks are stored if `data.log` is `jetstream`.', {
@@ -299,21 +306,25 @@ export function configSchema(memoryBytes: number, cores = 1) {
           text,
           'File with user credentials, as `nsc` writes it. Like the other files with credentials, it is reloaded when it changes, and used as soon as NATS accepts it.',
         ),
-        nkeyFile: optional(text, 'File with the seed of the nkey of a user.'),
+        nkeyFile: optional(text, 'File with the NKey seed of a user.'),
         token: optional(secret, 'Token, if the servers need one.'),
-        tokenFile: optional(text, 'File with that token.'),
+        tokenFile: optional(text, 'File with `nats.token`.'),
         user: optional(text, 'User, if the servers need one.'),
         password: optional(secret, 'Password of the user.'),
         userFile: optional(text, 'File with the name of the user.'),
         passwordFile: optional(text, 'File with the password of the user.'),
-        tls: key(flag, 'false', 'Whether to require TLS. Implied by the next four.'),
+        tls: key(
+          flag,
+          'false',
+          'Whether to require TLS. Implied by `tlsFirst`, `caFile`, `certFile` and `keyFile`.',
+        ),
         tlsFirst: key(
           flag,
           'false',
-          'Whether the servers expect TLS before they say anything (`handshake_first` in their configuration).',
+          'Whether the servers expect the TLS handshake before they send INFO (`handshake_first` in their configuration).',
         ),
-        caFile: optional(text, 'Authorities that sign the certificates of the servers, PEM.'),
-        certFile: optional(text, 'Certificate of the broker, PEM.'),
+        caFile: optional(text, 'CA certificates that verify the servers, PEM.'),
+        certFile: optional(text, 'Client certificate of the broker, PEM.'),
         keyFile: optional(text, 'Private key of that certificate, PEM.'),
         streamPrefix: key(
           name,
@@ -323,7 +334,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
         replicas: key(
           count(1, 5),
           '1',
-          'Copies of each record: with 3, the loss of a server is survived. Can be raised later, not lowered.',
+          'Replicas of each stream: 3 tolerate the loss of one server. Can be raised later, not lowered.',
         ),
         storage: key(
           oneOf('file', 'memory'),
@@ -333,7 +344,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
         maxBytesPerShard: key(
           size(0, UNBOUNDED),
           '0',
-          'Largest size of one stream. 0: the limit of the NATS account. Tasks are refused before it is reached, so that there is room to finish others. A lower one holds for a stream once it has shrunk to half of that.',
+          'Largest size of one stream. 0: the limit of the NATS account. Tasks are refused before it is reached, so that accepted tasks can still finish. A lowered limit applies to a stream once the stream has shrunk to half of the new limit.',
         ),
         sync: key(
           oneOf('interval', 'always'),
@@ -356,7 +367,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
         sessions: key(
           oneOf('owner', 'capacity', 'round-robin', 'stay'),
           'owner',
-          'Where to direct SDK sessions, if brokers have addresses: `owner`: to the broker that owns most of their mailboxes. `capacity`: to the least loaded one. `round-robin`: evenly to all. `stay`: nowhere.',
+          'Where to direct SDK sessions, if brokers have addresses: `owner`: to the broker that owns most of their mailboxes. `capacity`: to the least loaded one. `round-robin`: evenly to all. `stay`: never redirect them.',
         ),
         pool: key(poolName, 'default', 'Pool of this broker. Placement rules assign mailboxes to pools.'),
         poolShards: key(
@@ -364,11 +375,11 @@ export function configSchema(memoryBytes: number, cores = 1) {
           '16',
           'Shards of that pool, if this is its first broker. For the default pool it is `shards`.',
         ),
-        pulseMs: key(duration(50, 60 * SECOND), '500ms', 'Interval of signs of life to the other brokers.'),
+        pulseMs: key(duration(50, 60 * SECOND), '500ms', 'Heartbeat interval between brokers.'),
         deadAfterMs: key(
           duration(150, 10 * 60 * SECOND),
           '1750ms',
-          'Silence after which a broker counts as dead, and others take over its shards. At least three pulses.',
+          'Time without heartbeats after which a broker counts as dead, and other brokers take over its shards. At least 3 × `pulseMs`.',
         ),
       }).superRefine((cluster, check) => {
         if (cluster.deadAfterMs >= 3 * cluster.pulseMs) return;
@@ -381,63 +392,70 @@ export function configSchema(memoryBytes: number, cores = 1) {
       workers: key(
         countOrCores(MAX_WORKERS, cores),
         '1',
-        'Number of broker processes behind these ports, to use more cores; `auto`: one for each. They form a cluster, so `data.log` must be `jetstream`. If `cluster.address` is set, worker n also listens on `grpc.port` + n.',
+        'Number of broker processes behind these ports, to use more cores; `auto`: one per core. They form a cluster, so `data.log` must be `jetstream`. If `cluster.address` is set, process n also listens on `grpc.port` + n.',
       ),
       shards: key(
         count(1, 1024),
         '16',
-        "Shards that mailboxes are spread over, and so the most brokers that can share the work. Can't be changed once the log exists.",
+        "Shards that mailboxes are spread over, and so the maximum number of brokers that can share the work. Can't be changed once the log exists.",
       ),
-      limits: section('Beyond a limit, clients get RESOURCE_EXHAUSTED with its name and when to try again.', {
-        taskBytes: key(
-          size(KIB, 6 * MIB),
-          '4MiB',
-          'Largest task, result or progress report. At most a quarter of `data.maxBytes` or `nats.maxBytesPerShard`.',
-        ),
-        batchTasks: key(count(1, 100_000), '10000', 'Tasks in one batch.'),
-        sessions: key(count(1, 1_000_000), '20000', 'Client sessions.'),
-        agentsPerSession: key(count(1, 1_000_000), '10000', 'Agents in one session.'),
-        sessionsPerPrincipal: key(
-          count(0, 1_000_000),
-          '0',
-          'Sessions and event bus streams of one principal at this broker. 0: no limit. This and the next two do not apply to administrators.',
-        ),
-        agentsPerPrincipal: key(
-          count(0, 100_000_000),
-          '0',
-          'Agents of one principal at this broker. 0: no limit.',
-        ),
-        queuedBytesPerPrincipal: key(
-          size(0, UNBOUNDED),
-          '0',
-          'Bytes of unacknowledged tasks of one principal. 0: no limit.',
-        ),
-        attachmentsPerSession: key(
-          count(1, 1_000_000),
-          '20000',
-          'Mailboxes that one session works on or listens to.',
-        ),
-        window: key(count(1, 65_536), '4096', 'Unfinished tasks that a worker may hold in one mailbox.'),
-        mailboxes: key(
-          count(1, 100_000_000),
-          '1000000',
-          'Mailboxes that are not empty, or have workers or listeners.',
-        ),
-        mailboxDepth: key(count(1, 100_000_000), '1000000', 'Tasks queued in one mailbox.'),
-        mailboxBytes: key(size(MIB, UNBOUNDED), '1GiB', 'Bytes queued in one mailbox.'),
-        memoryHighWaterBytes: key(
-          sizeOrShare(64 * MIB, memoryBytes),
-          '70%',
-          'Memory above which publishes are refused; in a cluster it includes room for the shards of a broker that dies. A percentage is of the container, or the machine.',
-        ),
-      }),
+      limits: section(
+        'Beyond a limit, clients get RESOURCE_EXHAUSTED with the name of the limit and a retry delay.',
+        {
+          taskBytes: key(
+            size(KIB, 6 * MIB),
+            '4MiB',
+            'Largest task, result or progress report. At most a quarter of `data.maxBytes` or `nats.maxBytesPerShard`.',
+          ),
+          batchTasks: key(count(1, 100_000), '10000', 'Tasks in one batch.'),
+          sessions: key(count(1, 1_000_000), '20000', 'Client sessions.'),
+          agentsPerSession: key(count(1, 1_000_000), '10000', 'Agents in one session.'),
+          sessionsPerPrincipal: key(
+            count(0, 1_000_000),
+            '0',
+            'Sessions and event bus streams of one principal at this broker. 0: no limit. The limits per principal do not apply to administrators.',
+          ),
+          agentsPerPrincipal: key(
+            count(0, 100_000_000),
+            '0',
+            'Agents of one principal at this broker. 0: no limit.',
+          ),
+          queuedBytesPerPrincipal: key(
+            size(0, UNBOUNDED),
+            '0',
+            'Bytes of unacknowledged tasks of one principal. 0: no limit.',
+          ),
+          attachmentsPerSession: key(
+            count(1, 1_000_000),
+            '20000',
+            'Mailboxes that one session works on or listens to.',
+          ),
+          window: key(count(1, 65_536), '4096', 'Unfinished tasks that a worker may hold in one mailbox.'),
+          mailboxes: key(
+            count(1, 100_000_000),
+            '1000000',
+            'Mailboxes that are not empty, or have workers or listeners.',
+          ),
+          mailboxDepth: key(count(1, 100_000_000), '1000000', 'Tasks queued in one mailbox.'),
+          mailboxBytes: key(size(MIB, UNBOUNDED), '1GiB', 'Bytes queued in one mailbox.'),
+          memoryHighWaterBytes: key(
+            sizeOrShare(64 * MIB, memoryBytes),
+            '70%',
+            'Memory above which publishes are refused; in a cluster it includes headroom for the shards of a failed broker. A percentage is of the container, or the machine.',
+          ),
+        },
+      ),
       session: section('How client sessions are kept alive.', {
         heartbeatMs: key(duration(50, HOUR), '3s', 'Interval of heartbeats, which renew all leases.'),
-        timeoutMs: key(duration(100, DAY), '10s', 'Silence after which a session counts as disconnected.'),
+        timeoutMs: key(
+          duration(100, DAY),
+          '10s',
+          'Time without messages after which a session counts as disconnected.',
+        ),
         graceMs: key(
           duration(0, DAY),
           '10s',
-          'Time for a disconnected session to resume before its tasks go to others.',
+          'Time for a disconnected session to resume before its tasks are redelivered.',
         ),
       }).superRefine((session, check) => {
         ordered(check, 'session', session, 'heartbeatMs', 'timeoutMs');
@@ -447,9 +465,9 @@ export function configSchema(memoryBytes: number, cores = 1) {
         backoffInitialMs: key(
           duration(0, DAY),
           '1s',
-          'Pause before the second attempt, less up to a half of it at random. It doubles each time.',
+          'Delay before the second attempt, reduced by random jitter of up to half. It doubles with each attempt.',
         ),
-        backoffMaxMs: key(duration(0, DAY), '1m', 'Longest pause between two attempts.'),
+        backoffMaxMs: key(duration(0, DAY), '1m', 'Longest delay between two attempts.'),
         maxRunMs: key(
           duration(0, YEAR),
           '0',
@@ -463,54 +481,54 @@ export function configSchema(memoryBytes: number, cores = 1) {
         throttles: key(
           throttles,
           '',
-          'Limits for mailboxes in the whole cluster: tasks that run at a time (`type:gpt-*=5`), or start in a period (`type:crawl=60/1m`). All that match a mailbox apply.',
+          'Cluster-wide limits for mailboxes: concurrency limits (`type:gpt-*=5`) or rate limits (`type:crawl=60/1m`). All throttles that match a mailbox apply.',
         ),
-        throttlesFile: optional(text, 'File with more of them, one a line. Reloaded when it changes.'),
+        throttlesFile: optional(text, 'File with more throttles, one per line. Reloaded when it changes.'),
       }).superRefine((delivery, check) => {
         ordered(check, 'delivery', delivery, 'backoffInitialMs', 'backoffMaxMs');
       }),
-      retention: section('How long to keep what nobody takes.', {
+      retention: section('Retention of undelivered tasks, results and dead letters.', {
         taskMs: key(
           duration(SECOND, YEAR),
           '7d',
-          'A task that no worker takes. Then it becomes a dead letter.',
+          'How long a task waits for a worker before it becomes a dead letter.',
         ),
         resultMs: key(
           duration(SECOND, YEAR),
           '24h',
-          'A result that its requester does not take, or that is kept for who asks again.',
+          'Retention of undelivered results, and of kept results (`keep_result`).',
         ),
-        deadLetterMs: key(duration(SECOND, YEAR), '14d', 'A dead letter.'),
+        deadLetterMs: key(duration(SECOND, YEAR), '14d', 'Retention of dead letters.'),
         deadPerMailbox: key(
           count(0, 100_000_000),
           '10000',
-          'Dead letters of one mailbox. The oldest are deleted first.',
+          'Maximum number of dead letters of one mailbox. The oldest are deleted first.',
         ),
         resultsPerMailbox: key(
           count(1, 100_000_000),
           '100000',
-          'Waiting results of one agent, and kept results of one mailbox. The oldest are deleted first.',
+          'Maximum number of waiting results of one agent, and of kept results of one mailbox. The oldest are deleted first.',
         ),
       }),
-      stop: section('How the broker stops.', {
+      stop: section('Graceful shutdown.', {
         deadlineMs: key(
           duration(0, HOUR),
           '20s',
-          'Time for workers to finish their tasks before the broker exits. They keep the others, and continue when it is back.',
+          'Time for workers to finish their tasks before the broker exits. Workers keep their unfinished tasks, and resume when the broker is back.',
         ),
       }),
-      metrics: section('What `/metrics` shows.', {
+      metrics: section('Prometheus metrics at `/metrics`.', {
         taskTypes: key(
           count(1, 10_000),
           '200',
-          'Task types with metrics of their own. Further ones count as `other`.',
+          'Maximum number of task types with their own label value. Further types count as `other`.',
         ),
         namespaces: key(
           count(1, 1000),
           '100',
-          'Namespaces with metrics of their own. Further ones count as `other`.',
+          'Maximum number of namespaces with their own label value. Further namespaces count as `other`.',
         ),
-        public: key(flag, 'false', 'Whether `/metrics` and `/capacity` answer without a token.'),
+        public: key(flag, 'false', 'Whether `/metrics` and `/capacity` are served without a token.'),
       }),
       tracing: section('Traces of tasks, for OpenTelemetry.', {
         endpoint: optional(
@@ -519,7 +537,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
         ),
         ratio: optional(
           share,
-          'Share of traces to keep, of those that begin at this broker. For others the decision of the client counts. Default: as `OTEL_TRACES_SAMPLER` says, or else 1.',
+          'Sampling ratio for traces that start at this broker. Other traces follow the sampling decision of the client. Default: from `OTEL_TRACES_SAMPLER`, or else 1.',
         ),
       }),
       client: section('How the command line and the SDK reach a broker.', {
@@ -532,9 +550,13 @@ export function configSchema(memoryBytes: number, cores = 1) {
         token: optional(token, 'Bearer token sent with every call.'),
         tokenFile: optional(text, 'File with that token, read again for each connection.'),
         namespace: optional(text, 'Namespace to work in, for administrators of the default namespace.'),
-        tls: key(flag, 'false', 'Whether to use TLS. Implied by the next four.'),
-        caFile: optional(text, 'Authorities that sign the certificate of the broker, PEM.'),
-        certFile: optional(text, 'Certificate of the client, PEM, if the broker wants one.'),
+        tls: key(
+          flag,
+          'false',
+          'Whether to use TLS. Implied by `caFile`, `certFile`, `keyFile` and `serverName`.',
+        ),
+        caFile: optional(text, 'CA certificates that verify the broker, PEM.'),
+        certFile: optional(text, 'Certificate of the client, PEM, if the broker requires one.'),
         keyFile: optional(text, 'Private key of that certificate, PEM.'),
         serverName: optional(text, 'Name in the certificate of the broker, if it differs from the host.'),
       }).superRefine((client, check) => together(check, client, 'certFile', 'keyFile')),
@@ -549,7 +571,8 @@ export function configSchema(memoryBytes: number, cores = 1) {
     })
     .superRefine(({ auth, tls }, check) => {
       if (auth.certificates === 'none' || tls.clientCaFile !== undefined) return;
-      const message = 'is missing; auth.certificates needs it: without, nobody shows a certificate';
+      const message =
+        'is missing; auth.certificates needs it, because clients present no certificate without it';
       check.addIssue({ code: 'custom', path: ['tls', 'clientCaFile'], message });
     })
     .superRefine(({ workers, data, grpc, cluster }, check) => {
@@ -565,10 +588,10 @@ export function configSchema(memoryBytes: number, cores = 1) {
       } else if (cluster.address !== undefined && grpc.port === 0) {
         wrong(
           ['grpc', 'port'],
-          `can't be 0 with workers and cluster.address: they listen at the ports after it`,
+          `can't be 0 with workers and cluster.address: the processes listen on the following ports`,
         );
       } else if (cluster.address !== undefined && portOf(cluster.address) === undefined) {
-        wrong(['cluster', 'address'], 'must end with a port: workers are at the ports after it');
+        wrong(['cluster', 'address'], 'must end with a port: the processes listen on the following ports');
       }
     })
     .superRefine((config, check) => {
@@ -581,7 +604,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
     });
 }
 
-/** A key with a default, which is written as a person would write it. */
+/** A key with a default, given in its written form, such as `30s`. */
 function key<T>(kind: Kind<T>, fallback: string, description: string) {
   return parsed(kind).prefault(fallback).describe(description).meta({ kind });
 }

@@ -10,7 +10,7 @@ export interface ThrottleSetting {
   readonly perMs: number;
 }
 
-/** Limited because each start within a period is remembered. */
+/** Bounded because the time of each start within a period is stored. */
 const MOST_STARTS = 100_000;
 const MOST_RUNNING = 1_000_000;
 const DAY = 86_400_000;
@@ -26,10 +26,10 @@ export function parseThrottle(text: string): ThrottleSetting | undefined {
   return fits ? { mailboxes, most, perMs } : undefined;
 }
 
-/** Several throttles: a list, or one text separated by commas. */
+/** Several throttles: a list, or one comma-separated string. */
 export const throttles: Kind<readonly ThrottleSetting[]> = {
   secret: false,
-  accepts: 'throttles: a mailbox or a glob, `=`, and how many at a time or in a period',
+  accepts: 'throttles: a mailbox or a glob, `=`, and a concurrency limit or a rate limit',
   hint: 'such as type:gpt-*=5 or type:crawl=60/1m; 0 pauses',
   parse: (input) => {
     const written = itemsOf(input);

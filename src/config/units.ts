@@ -90,7 +90,7 @@ function parseSum(
   return read > 0 && read === text.length ? whole(sum) : undefined;
 }
 
-/** Rounds away binary fractions, as of `2.3s`. */
+/** Rounds away floating-point error, as in `2.3s`. Undefined if the value is not a non-negative integer. */
 function whole(value: number): number | undefined {
   const near = Math.round(value);
   return Number.isSafeInteger(near) && near >= 0 && Math.abs(value - near) < 1e-6 ? near : undefined;

@@ -7,7 +7,7 @@ import { textIn } from '../std/text.ts';
 
 /** How often to check a file, in milliseconds. Kubernetes itself takes up to a minute to update one. */
 const LOOK_MS = 1000;
-/** How soon to check it again after a change, in milliseconds: it may just be being written. */
+/** How soon to check again after a change, in milliseconds. The file may be partly written. */
 const AGAIN_MS = 50;
 
 /** The dependencies of a {@link WatchedFile} that don't depend on the file's format. */
@@ -18,29 +18,28 @@ export interface WatchContext {
   readonly onReload?: (error: HubError | undefined) => void;
 }
 
-/** The dependencies of a {@link WatchedFile}. */
+/** Options of a {@link WatchedFile}. */
 export interface LiveFileOptions<T> extends WatchContext {
   readonly path: string;
   /** The name of the file in messages, such as `auth.tokensFile: the file a`. */
   readonly what: string;
-  /** Parses the text. Throws HubError if it is not accepted. */
+  /** Parses the text. Throws HubError if it is invalid. */
   readonly read: (text: string) => T;
 }
 
 /**
- * The parsed content of a file, which is kept up to date when the file changes.
+ * The parsed content of a file, which is reloaded when the file changes.
  *
- * The file is read periodically instead of being watched, because Kubernetes volumes replace links and network file
- * systems don't report changes. If the new text is not accepted or the file is missing, this is logged, and the
- * previous value stays in use. So it does if the file has become empty, because a write that fails half-way leaves such
- * a file; whoever means it leaves a comment.
+ * The file is polled, because Kubernetes volumes replace symbolic links and network file systems don't report changes.
+ * If the file is invalid or missing, this is logged, and the previous value stays in use. A file that has become empty
+ * counts as invalid, because a failed write leaves one; an intentionally empty file needs a comment.
  */
 export class WatchedFile<T> {
   /** The value that is in use. */
   value: T;
   private readonly options: LiveFileOptions<T>;
   private text: string;
-  /** What the file said at the last look. It is taken if it still says so at the next one. */
+  /** The content at the last poll. It is applied once two consecutive polls agree. */
   private seen: string;
   private timer: Timer | undefined;
   private closed = false;
@@ -48,9 +47,9 @@ export class WatchedFile<T> {
   private missed = 0;
 
   /**
-   * Reads the file, and starts checking it for changes.
+   * Reads the file, and starts polling it for changes.
    *
-   * @throws HubError `invalid` if the file can't be read or is not accepted.
+   * @throws HubError `invalid` if the file can't be read or is invalid.
    */
   constructor(options: LiveFileOptions<T>) {
     this.options = options;
@@ -78,12 +77,12 @@ export class WatchedFile<T> {
     try {
       text = textIn(await readFile(path));
     } catch (error) {
-      // The first time, the file may just be in the middle of being replaced.
+      // A single failure may only mean that the file is being replaced.
       if (++this.missed === 2) {
         const { message } = toHubError(error);
         logger.warn(
           { path, error: message },
-          `${what} can't be read any more; what it said stays in force, but a broker does not start without it`,
+          `${what} can't be read any more; its previous content stays in effect, but a broker does not start without it`,
         );
       }
       return;
@@ -95,15 +94,15 @@ export class WatchedFile<T> {
     this.text = text;
     try {
       if (isEmpty(text))
-        throw new HubError('invalid', 'it is empty; if that is meant, write a comment into it: # nothing');
+        throw new HubError('invalid', 'it is empty; if that is intended, write a comment into it: # nothing');
       this.value = read(text);
-      logger.info({ path }, `${what} has changed, and is in force`);
+      logger.info({ path }, `${what} was reloaded`);
       onReload?.(undefined);
     } catch (error) {
       const { message } = toHubError(error);
       logger.error(
         { path, error: message },
-        `${what} has changed, and can't be taken; what it said before stays`,
+        `${what} has changed, but is invalid; its previous content stays in effect`,
       );
       onReload?.(toHubError(error));
     }

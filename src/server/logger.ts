@@ -12,12 +12,12 @@ const LEVELS: Readonly<Record<string, readonly [color: 'dim' | 'green' | 'yellow
   50: ['red', 'error'],
 };
 
-/** Fields that are the same in every line, or shown elsewhere; left out for people. */
+/** Fields that the pretty format omits, because they are constant or shown elsewhere in the line. */
 const COMMON = new Set(['level', 'time', 'msg', 'service', 'environment']);
 
 /**
- * Creates the configured logger, which writes one line per event, as JSON or for people. `threshold` can change the
- * level at any time; it starts with the configured one.
+ * Creates the configured logger, which writes one line per event, as JSON or in the pretty format. `threshold` can
+ * change the level at any time; it starts with the configured one.
  */
 export function createLogger(
   { log, service }: Pick<Config, 'log' | 'service'>,
@@ -26,7 +26,7 @@ export function createLogger(
 ): Logger {
   const pretty = log.format === 'pretty' || (log.format === 'auto' && screen.isTTY === true);
   const options = {
-    // The levels of pino belong to each child logger, and can't be changed for all at once.
+    // pino keeps a level per child logger, so `withThreshold` filters instead.
     level: LOG_LEVELS[0],
     base: { service: service.name ?? 'agenthub', environment: service.environment },
     timestamp: stdTimeFunctions.isoTime,
@@ -69,7 +69,7 @@ function text(value: unknown): string {
   return lineOf(typeof message === 'string' ? message : JSON.stringify(message));
 }
 
-/** Text from clients may be included. It must not look like another event. */
+/** Prevents log injection: text from clients must not look like another log line. */
 function lineOf(said: string): string {
   return printable(said).replaceAll('\n', ' ');
 }

@@ -20,7 +20,7 @@ import { SeededRandom } from '../support/random.ts';
 
 const hub = brokers();
 
-/** The broker still does its work: a task comes in, is delivered, and ends. */
+/** Asserts that the broker still accepts, delivers and completes a task. */
 async function lives(broker: TestBroker): Promise<void> {
   const agent = await Agent.connect(broker);
   await agent.attach(1, 'proof');
@@ -40,10 +40,10 @@ const METHODS: readonly DescMethod[] = [Broker, Admin, EventBus]
 
 const named = (methods: readonly DescMethod[]) => methods.map((method) => [method.name, method] as const);
 
-describe('every rpc', () => {
+describe('malformed requests', () => {
   const common = sharedBroker();
 
-  test.each(named(METHODS))('%s answers INVALID_ARGUMENT to what is no message', async (_, method) => {
+  test.each(named(METHODS))('%s returns INVALID_ARGUMENT for malformed protobuf', async (_, method) => {
     const { broker } = common;
     for (const [what, bytes] of MALFORMED) {
       const { code, details } = await broker.callRaw(method, bytes);
@@ -56,23 +56,23 @@ describe('every rpc', () => {
   const withText = METHODS.filter(({ input }) =>
     input.fields.some((field) => field.scalar === ScalarType.STRING),
   );
-  test.each(named(withText))('%s answers INVALID_ARGUMENT to text that is not UTF-8', async (_, method) => {
-    const { broker } = common;
-    for (const field of method.input.fields.filter(({ scalar }) => scalar === ScalarType.STRING)) {
-      const { code } = await broker.callRaw(method, part(field.number, NO_TEXT));
-      expect({ field: field.name, code }).toEqual({ field: field.name, code: 3 });
-    }
-    await lives(broker);
-  });
-
-  test.each(named(METHODS))(
-    '%s answers RESOURCE_EXHAUSTED to a message that is too large',
+  test.each(named(withText))(
+    '%s returns INVALID_ARGUMENT for a string that is not UTF-8',
     async (_, method) => {
-      const broker = await hub.start({ grpc: { maxMessageBytes: '128KiB' }, limits: { taskBytes: '32KiB' } });
-      expect((await broker.callRaw(method, part(999, Buffer.alloc(200_000)))).code).toBe(8);
+      const { broker } = common;
+      for (const field of method.input.fields.filter(({ scalar }) => scalar === ScalarType.STRING)) {
+        const { code } = await broker.callRaw(method, part(field.number, NO_TEXT));
+        expect({ field: field.name, code }).toEqual({ field: field.name, code: 3 });
+      }
       await lives(broker);
     },
   );
+
+  test.each(named(METHODS))('%s returns RESOURCE_EXHAUSTED for an oversized message', async (_, method) => {
+    const broker = await hub.start({ grpc: { maxMessageBytes: '128KiB' }, limits: { taskBytes: '32KiB' } });
+    expect((await broker.callRaw(method, part(999, Buffer.alloc(200_000)))).code).toBe(8);
+    await lives(broker);
+  });
 
   test.each([
     ['GetTask', Broker.method.getTask, 'task_id'],
@@ -88,13 +88,13 @@ describe('every rpc', () => {
     expect(details).toContain(field);
   });
 
-  test('ListTasks refuses a state it does not know', async () => {
+  test('ListTasks refuses an unknown state', async () => {
     const { broker } = common;
     const { code, details } = await broker.callRaw(Broker.method.listTasks, count(2, 99));
     expect({ code, details }).toEqual({ code: 3, details: 'states has the unknown state 99' });
   });
 
-  test('GetTask and CancelTask refuse ids that can not be', async () => {
+  test('GetTask and CancelTask refuse invalid ids and mailboxes', async () => {
     const { broker } = common;
     for (const method of [Broker.method.getTask, Broker.method.cancelTask]) {
       expect((await broker.callRaw(method, part(1, 'x'.repeat(257)))).code).toBe(3);
@@ -103,7 +103,7 @@ describe('every rpc', () => {
     }
   });
 
-  test('takes any bytes at all without harm', async () => {
+  test('the broker survives random bytes in every unary RPC', async () => {
     const { broker } = common;
     const random = new SeededRandom(7);
     const valid = toBinary(
@@ -130,10 +130,10 @@ describe('every rpc', () => {
   });
 });
 
-describe('a task', () => {
+describe('malformed tasks', () => {
   const common = sharedBroker();
 
-  /** Publishes a serialized task and answers with its refusal. */
+  /** Publishes a serialized task, and resolves with its refusal, if any. */
   async function publish(broker: TestBroker, ...task: Buffer[]): Promise<Refusal | undefined> {
     const { path, requestSerialize, responseDeserialize } = identityMethod(pathOf(Broker.method.publish), {
       requestStream: false,
@@ -162,14 +162,14 @@ describe('a task', () => {
     ['a mailbox of dead letters', 'task.to', [part(2, 'dead:worker')]],
     ['a mailbox that is too long', 'task.to', [part(2, 'x'.repeat(257))]],
     ['a mailbox with a control character', 'task.to', [part(2, 'a\u0000b')]],
-    ['a mailbox with the mark of lanes', 'task.to', [part(2, 'a#b')]],
+    ['a mailbox with the separator of reply queues', 'task.to', [part(2, 'a#b')]],
     ['an id that is too long', 'task.id', [TO, part(1, 'x'.repeat(257))]],
     ['a type that is too long', 'task.type', [TO, part(3, 'é'.repeat(129))]],
-    ['a requester that is no agent', 'task.requester', [TO, part(4, 'type:x')]],
+    ['a requester that is not an agent', 'task.requester', [TO, part(4, 'type:x')]],
     ['an unknown priority', 'task.priority', [TO, count(5, 6)]],
     ['a negative priority', 'task.priority', [TO, count(5, -1)]],
     ['a negative deadline', 'task.deadline_ms', [TO, count(6, -1)]],
-    ['a time that no clock knows', 'task.not_before_ms', [TO, count(7, 2n ** 60n)]],
+    ['a time out of range', 'task.not_before_ms', [TO, count(7, 2n ** 60n)]],
     ['too many attempts', 'task.max_attempts', [TO, count(8, 256)]],
     ...(
       [
@@ -183,7 +183,7 @@ describe('a task', () => {
     ).map(([field, name]) => [`no UTF-8 in ${name}`, name, [TO, part(field, NO_TEXT)]] as const),
     ['no UTF-8 in the name of a header', 'task.headers', [TO, part(12, part(1, NO_TEXT))]],
     ['no UTF-8 in the value of a header', 'task.headers', [TO, part(12, part(2, NO_TEXT))]],
-    ['a header that is none', 'task.headers', [TO, part(12, count(1, 5))]],
+    ['a malformed header', 'task.headers', [TO, part(12, count(1, 5))]],
     ...(
       [
         [1, 'task.id'],
@@ -206,24 +206,24 @@ describe('a task', () => {
         [10, 'task.max_run_ms'],
       ] as const
     ).map(([field, name]) => [`text for ${name}`, name, [TO, part(field, 'x')]] as const),
-  ] as const)('with %s is refused, and %s is named', async (_, field, task) => {
+  ] as const)('a task with %s is refused, and the error names %s', async (_, field, task) => {
     const { broker } = common;
     expect(await publish(broker, ...task)).toMatchObject({ index: 0, code: 3, field, retryAfterMs: 0 });
   });
 
   test.each([
     ...MALFORMED,
-    // Not every decoder minds, but that of its receiver may.
+    // Some decoders accept these, but the receiver's decoder may not.
     ['a field number that is too high', count(2 ** 29, 0)],
     ['a key of six bytes', Buffer.of(0xf8, 0x80, 0x80, 0x80, 0x80, 0x00, 0x00)],
     ['a number of 65 bits', Buffer.concat([Buffer.of(0x48), Buffer.alloc(9, 0xff), Buffer.of(0x02)])],
-  ] as const)('with %s is refused', async (_, bytes) => {
+  ] as const)('a task with %s is refused', async (_, bytes) => {
     const { broker } = common;
     expect(await publish(broker, TO, bytes)).toMatchObject({ code: 3 });
     await lives(broker);
   });
 
-  test('with unknown fields is delivered with them', async () => {
+  test('a task with unknown fields is delivered with those fields', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'worker');
@@ -235,7 +235,7 @@ describe('a task', () => {
   test.each([
     ['tasks', 4],
     ['settlements', 5],
-  ])('is not one of very many in a batch: empty %s end the call, and not the broker', async (_, field) => {
+  ])('a batch with too many empty %s fails its call, and the broker survives', async (_, field) => {
     const broker = await hub.start();
     const empty = Buffer.alloc(400_000, Buffer.of(field === 4 ? 0x0a : 0x12, 0));
     if (field === 4) expect((await broker.callRaw(Broker.method.publish, empty)).code).toBe(3);
@@ -246,17 +246,17 @@ describe('a task', () => {
     await lives(broker);
   });
 
-  test('a frame of nothing but empty parts ends its session, and not the broker', async () => {
+  test('a frame with too many empty parts closes its session, and the broker survives', async () => {
     const broker = await hub.start();
     const session = new RawSession(broker);
     session.send(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, { hello: {} }))));
-    // Extensions of no lease.
+    // Empty `extend` messages.
     session.send(Buffer.alloc(400_000, Buffer.of((6 << 3) | 2, 0)));
     expect((await session.status).code).toBe(3);
     await lives(broker);
   });
 
-  test('that is refused leaves the others of its batch alone', async () => {
+  test('a refused task does not affect the other tasks of its batch', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'worker');
@@ -270,7 +270,7 @@ describe('a task', () => {
   });
 });
 
-describe('a legacy task', () => {
+describe('malformed event bus messages', () => {
   const common = sharedBroker();
 
   const { publishTask } = EventBus.method;
@@ -279,23 +279,23 @@ describe('a legacy task', () => {
     broker.callRaw(publishTask, part(1, Buffer.concat([...GOOD, ...more])));
 
   test.each([
-    ['a deadline beyond all time', part(6, count(1, 2n ** 62n))],
+    ['a deadline out of range', part(6, count(1, 2n ** 62n))],
     ['a deadline with too many nanoseconds', part(6, Buffer.concat([count(1, 1), count(2, 1_000_000_000)]))],
-    ['a responder that can not be', part(5, 'dead:x')],
+    ['an invalid responder', part(5, 'dead:x')],
     ['a broken Struct', part(3, part(1, Buffer.of(0x0a, 0x09)))],
     ['a Struct with a key that is not UTF-8', part(3, part(1, part(1, NO_TEXT)))],
     ['a Struct with a text that is not UTF-8', part(3, part(1, part(2, part(3, NO_TEXT))))],
-    ['a Struct with a number of the wrong kind', part(3, part(1, part(2, count(2, 1))))],
-    ['a Struct without end', part(3, nested(400))],
+    ['a Struct with a number of the wrong wire type', part(3, part(1, part(2, count(2, 1))))],
+    ['a Struct that is nested too deeply', part(3, nested(400))],
     ['broken metadata', part(8, Buffer.of(0x0a, 0x09))],
-    ['a time that is none', part(9, part(1, 'x'))],
-  ])('with %s is refused', async (_, field) => {
+    ['a malformed timestamp', part(9, part(1, 'x'))],
+  ])('an event bus task with %s is refused', async (_, field) => {
     const { broker } = common;
     expect((await publish(broker, field)).code).toBe(3);
     await lives(broker);
   });
 
-  test('with a priority that is none has the nearest one', async () => {
+  test('an event bus task with an unknown priority gets the nearest known one', async () => {
     const { broker } = common;
     const to = part(5, 'sorter');
     for (const [id, priority] of [
@@ -310,7 +310,7 @@ describe('a legacy task', () => {
     await until(() => broker.broker.sessions.size === 0);
   });
 
-  test('in two parts is one, as protobuf says', async () => {
+  test('an event bus task in two parts is merged, as protobuf specifies', async () => {
     const broker = await hub.start();
     const [id, ...rest] = GOOD;
     const request = Buffer.concat([part(1, id!), part(1, Buffer.concat([...rest, part(5, 'worker')]))]);
@@ -322,7 +322,7 @@ describe('a legacy task', () => {
   test.each([
     ['PublishTaskResult', EventBus.method.publishTaskResult],
     ['PublishTaskProgress', EventBus.method.publishTaskProgress],
-  ] as const)('%s refuses a broken Struct, but no status', async (_, method) => {
+  ] as const)('%s refuses a malformed Struct, but accepts any status', async (_, method) => {
     const { broker } = common;
     const send = (...fields: Buffer[]) =>
       broker.callRaw(method, part(1, Buffer.concat([part(1, 'id'), ...fields])));
@@ -337,7 +337,7 @@ describe('a legacy task', () => {
     ['agent_id', EventBus.method.subscribeToTasks],
     ['requester_agent_id', EventBus.method.subscribeToTaskResults],
     ['requester_agent_id', EventBus.method.subscribeToTaskProgress],
-  ] as const)('is not brought to an %s that can not be', async (field, method) => {
+  ] as const)('a subscription with an invalid %s is refused', async (field, method) => {
     const { broker } = common;
     for (const id of ['*', 'reply:a', 'dead:a', 'a#b', 'a\nb', 'x'.repeat(257)]) {
       const { code, details } = await broker.callRaw(method, part(1, id));
@@ -348,11 +348,11 @@ describe('a legacy task', () => {
   });
 });
 
-describe('a session', () => {
+describe('malformed session frames', () => {
   test.each([
-    ['says something else than hello', { heartbeat: { inFlight: 0 } }, 3],
-    ['names a session that can not be', { hello: { sessionId: 'x' } }, 3],
-  ])('whose first frame %s is refused', async (_, frame, code) => {
+    ['is not hello', { heartbeat: { inFlight: 0 } }, 3],
+    ['has an invalid session id', { hello: { sessionId: 'x' } }, 3],
+  ])('a session whose first frame %s is refused', async (_, frame, code) => {
     const broker = await hub.start();
     const agent = Agent.open(broker);
     agent.send(frame);
@@ -360,7 +360,7 @@ describe('a session', () => {
     expect(broker.broker.sessions.size).toBe(0);
   });
 
-  test('that greets twice is closed', async () => {
+  test('a session that sends hello twice is closed', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     agent.send({ hello: {} });
@@ -368,7 +368,7 @@ describe('a session', () => {
     await lives(broker);
   });
 
-  test('that was never there gets nothing of others, whatever it says it holds', async () => {
+  test('an unknown session cannot take over the leases that it claims to hold', async () => {
     const broker = await hub.start({ session: { graceMs: '0' } });
     const worker = await Agent.connect(broker);
     await worker.attach(1, 'worker');
@@ -386,17 +386,20 @@ describe('a session', () => {
     expect(await worker.settleAcks.next()).toMatchObject({ batch: 2n, refused: [] });
   });
 
-  test.each(MALFORMED)('that sends %s is closed with INVALID_ARGUMENT, first or later', async (_, bytes) => {
-    const broker = await hub.start();
-    const first = new RawSession(broker);
-    first.send(bytes);
-    expect((await first.status).code).toBe(3);
-    const later = new RawSession(broker);
-    later.send(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, { hello: {} }))));
-    later.send(bytes);
-    expect((await later.status).code).toBe(3);
-    await lives(broker);
-  });
+  test.each(MALFORMED)(
+    'a session that sends a frame with %s is closed with INVALID_ARGUMENT, before or after hello',
+    async (_, bytes) => {
+      const broker = await hub.start();
+      const first = new RawSession(broker);
+      first.send(bytes);
+      expect((await first.status).code).toBe(3);
+      const later = new RawSession(broker);
+      later.send(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, { hello: {} }))));
+      later.send(bytes);
+      expect((await later.status).code).toBe(3);
+      await lives(broker);
+    },
+  );
 
   test.each([
     ['attach', 2, part(2, NO_TEXT)],
@@ -406,9 +409,9 @@ describe('a session', () => {
     ['hello', 1, part(3, NO_TEXT)],
     ['publish', 4, count(2, 1)],
     ['settle', 5, count(2, 1)],
-    ['number of a publish', 4, count(1, -1)],
-    ['number of a settle', 5, count(1, -1)],
-  ])('that sends a broken %s is closed with INVALID_ARGUMENT', async (_, field, content) => {
+    ['publish batch number', 4, count(1, -1)],
+    ['settle batch number', 5, count(1, -1)],
+  ])('a session that sends a malformed %s is closed with INVALID_ARGUMENT', async (_, field, content) => {
     const broker = await hub.start();
     const session = new RawSession(broker);
     session.send(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, { hello: {} }))));
@@ -420,12 +423,12 @@ describe('a session', () => {
   test.each([
     ['number 0', { attachment: 0, mailbox: 'a' }, 'attachment'],
     ['no mailbox', { attachment: 1 }, 'mailbox'],
-    ['all agents', { attachment: 1, mailbox: '*' }, 'mailbox'],
-    ['dead letters', { attachment: 1, mailbox: 'dead:a' }, 'mailbox'],
-    ['another lane of replies', { attachment: 1, mailbox: 'reply:a#0123456789abcdef' }, 'mailbox'],
+    ['the broadcast mailbox', { attachment: 1, mailbox: '*' }, 'mailbox'],
+    ['a dead-letter mailbox', { attachment: 1, mailbox: 'dead:a' }, 'mailbox'],
+    ['the reply queue of another session', { attachment: 1, mailbox: 'reply:a#0123456789abcdef' }, 'mailbox'],
     ['a name that is too long', { attachment: 1, mailbox: 'x'.repeat(257) }, 'mailbox'],
-    ['an agent that can not be', { attachment: 1, mailbox: 'a', agent: 'type:x' }, 'agent'],
-  ])('is not attached to %s', async (_, attach, field) => {
+    ['an invalid agent name', { attachment: 1, mailbox: 'a', agent: 'type:x' }, 'agent'],
+  ])('an attach request with %s is refused', async (_, attach, field) => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     agent.send({ attach: [attach] });
@@ -435,7 +438,7 @@ describe('a session', () => {
     await lives(broker);
   });
 
-  test('may attach again what it has, and not something else under the same number', async () => {
+  test('an attachment can be repeated, but its number cannot be reused for another mailbox', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     expect((await agent.attach(1, 'a')).code).toBe(0);
@@ -445,7 +448,7 @@ describe('a session', () => {
     expect(agents.map(({ mailbox }) => mailbox)).toEqual(['a']);
   });
 
-  test('is told which of its settlements can not be', async () => {
+  test('settlements with invalid leases are refused individually', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'worker');
@@ -472,7 +475,7 @@ describe('a session', () => {
     expect((await agent.settled()).refused).toEqual([]);
   });
 
-  test('may not answer what its requester could not decode', async () => {
+  test('a result that its requester could not decode is refused', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'worker');
@@ -492,7 +495,7 @@ describe('a session', () => {
     expect((await agent.delivery()).result?.taskId).toBe('a');
   });
 
-  test('may say what makes no sense: it is passed over', async () => {
+  test('frames about unknown attachments, leases and fields do not close the session', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     agent.send({});
@@ -509,7 +512,7 @@ describe('a session', () => {
     await lives(broker);
   });
 
-  test('that resumes with leases of nobody is told to abort them', async () => {
+  test('a session that resumes with unknown leases is told to abort them', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.drop();
@@ -520,7 +523,7 @@ describe('a session', () => {
     await lives(broker);
   });
 
-  test('may send any bytes at all without harm', async () => {
+  test('the broker survives randomly corrupted session frames', async () => {
     const broker = await hub.start();
     const random = new SeededRandom(11);
     const frame = toBinary(
@@ -549,7 +552,7 @@ describe('a session', () => {
   });
 });
 
-describe('a port', () => {
+describe('malformed connections', () => {
   async function garbage(port: number, random: SeededRandom): Promise<void> {
     const socket = tcpConnect(port, '127.0.0.1');
     socket.on('error', () => {});
@@ -560,7 +563,7 @@ describe('a port', () => {
     await closed;
   }
 
-  test('takes random bytes without harm', async () => {
+  test('the broker survives random bytes on both ports', async () => {
     const broker = await hub.start();
     const random = new SeededRandom(3);
     for (let round = 0; round < 30; round++) {
@@ -577,7 +580,7 @@ describe('a port', () => {
     await lives(broker);
   });
 
-  test('takes random bytes behind the preface of HTTP/2 without harm', async () => {
+  test('the broker survives random bytes after the HTTP/2 preface', async () => {
     const broker = await hub.start();
     const random = new SeededRandom(5);
     for (let round = 0; round < 30; round++) {
@@ -593,7 +596,7 @@ describe('a port', () => {
     await lives(broker);
   });
 
-  test('stands connections that say nothing, and those that break in the middle', async () => {
+  test('the broker survives idle connections and connection resets', async () => {
     const broker = await hub.start();
     const sockets: Socket[] = [];
     for (let index = 0; index < 50; index++) {
@@ -608,7 +611,7 @@ describe('a port', () => {
     await lives(broker);
   });
 
-  test('a session on which nothing is heard any more counts as lost, and its tasks go to others', async () => {
+  test('a silent session times out, and its tasks are redelivered', async () => {
     const broker = await hub.start({ session: { heartbeatMs: '500ms', timeoutMs: '2s', graceMs: '50ms' } });
     const silent = await Agent.connect(broker);
     await silent.attach(1, 'worker');
@@ -623,7 +626,7 @@ describe('a port', () => {
   });
 });
 
-/** A session whose frames are bytes. */
+/** A session that sends raw bytes as frames. */
 class RawSession {
   readonly status: Promise<{ code: number; details: string }>;
   private readonly call;
@@ -650,14 +653,14 @@ class RawSession {
   }
 }
 
-/** A Struct of lists inside of each other. */
+/** A Struct with nested lists. */
 function nested(depth: number): Buffer {
   let value: Buffer = part(3, 'deep');
   for (let level = 0; level < depth; level++) value = part(6, part(1, value));
   return part(1, Buffer.concat([part(1, 'key'), part(2, value)]));
 }
 
-test('hand-made protobuf is what an encoder makes', () => {
+test('the protobuf helpers produce the same bytes as protobuf-es', () => {
   const made = Buffer.concat([part(1, 'id'), count(5, 3), count(8, 200), part(14, Buffer.of(1, 2))]);
   const encoded = toBinary(
     TaskSchema,

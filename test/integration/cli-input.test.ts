@@ -5,6 +5,8 @@ import { PassThrough, Readable } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
+import type { ClosedPort } from '../support/closed-port.ts';
+import { closedPort } from '../support/closed-port.ts';
 import { until } from '../support/inbox.ts';
 import { ServeProcess } from '../support/serve.ts';
 import type { Said } from '../support/terminal.ts';
@@ -15,22 +17,17 @@ const dir = mkdtempSync(join(tmpdir(), 'agenthub-cli-input-'));
 
 let serve: ServeProcess;
 let hub: Hub;
-/** The address of a broker that has stopped. */
-let stopped: string;
+/** An address at which no broker is reachable. */
+let closed: ClosedPort;
 
 beforeAll(async () => {
-  const flags = ['--auth-admin-tokens', TOKEN];
-  const [live, former] = await Promise.all([
-    ServeProcess.start(join(dir, 'live'), flags),
-    ServeProcess.start(join(dir, 'former')),
-  ]);
-  await former.end('SIGKILL');
-  serve = live;
-  stopped = former.grpc;
+  serve = await ServeProcess.start(join(dir, 'live'), ['--auth-admin-tokens', TOKEN]);
+  closed = await closedPort();
   hub = await connect({ address: serve.grpc, token: TOKEN, logger: false });
 });
 
 afterAll(async () => {
+  closed[Symbol.dispose]();
   await hub.close({ graceMs: 0 });
   await serve.end('SIGKILL');
   rmSync(dir, { recursive: true, force: true });
@@ -159,7 +156,7 @@ describe('spellings', () => {
 
   test.each([
     ['a grpc:// URL', () => `grpc://${serve.grpc}`],
-    ['a list whose first broker is down', () => `${stopped}, ${serve.grpc}`],
+    ['a list whose first broker is down', () => `${closed.address}, ${serve.grpc}`],
     ['an address with a trailing CR', () => `${serve.grpc}\r`],
   ])(
     '%s works in --broker and in AGENTHUB_BROKER_ADDR, with and without a session',
@@ -168,7 +165,7 @@ describe('spellings', () => {
         ['task', 'list', 'none'],
         ['task', 'publish', 'addressed', 'x'],
       ]) {
-        const byFlag = terminal(undefined, { AGENTHUB_BROKER_ADDR: stopped });
+        const byFlag = terminal(undefined, { AGENTHUB_BROKER_ADDR: closed.address });
         expect((await byFlag.run(...command, '--broker', address())).code).toBe(0);
         expect((await terminal(undefined, { AGENTHUB_BROKER_ADDR: address() }).run(...command)).code).toBe(0);
       }
@@ -176,11 +173,11 @@ describe('spellings', () => {
   );
 
   test('a list without a reachable broker ends with exit code 7', async () => {
-    expect((await cli('task', 'list', '--broker', `${stopped},${stopped}`)).code).toBe(7);
+    expect((await cli('task', 'list', '--broker', `${closed.address},${closed.address}`)).code).toBe(7);
   });
 
   test('cluster drain refuses a list, because it drains the broker that it calls', async () => {
-    const said = await cli('cluster', 'drain', '--broker', `${stopped},${serve.grpc}`);
+    const said = await cli('cluster', 'drain', '--broker', `${closed.address},${serve.grpc}`);
     expect(said).toMatchObject({ code: 2, stderr: expect.stringContaining('needs a single broker') });
   });
 
@@ -194,7 +191,7 @@ describe('spellings', () => {
     expect(await terminal(undefined, env).run('task', 'list', 'env')).toMatchObject({ code: 0, stderr });
     expect((await terminal(undefined, env).run('auth', 'check', '--as', 'token:a', 'be', 'a')).code).toBe(0);
     const imported = await terminal(undefined, env).run('import', '--data-dir', join(dir, 'none'));
-    expect(imported.stderr).toContain('has no data of a broker');
+    expect(imported.stderr).toContain('has no broker data');
   });
 });
 
@@ -252,7 +249,7 @@ describe('duplicates and failures', () => {
     expect(JSON.parse((await cli(...publish, '-o', 'json')).stdout)).toMatchObject({ duplicate: 'unknown' });
   });
 
-  test('publish --wait as a second asker says so, and gets the progress and the result', async () => {
+  test('publish --wait with a duplicate id says so, and gets the progress and the result of the first task', async () => {
     const gate = Promise.withResolvers<string>();
     await hub.work('shared', (_task, context) => {
       context.progress(60, 'most of it');
@@ -300,7 +297,7 @@ describe('duplicates and failures', () => {
     await expect(hub.request({ to: 'failing', id: 'f1' })).rejects.toThrow('no input');
     await worked;
     const { stdout } = await cli('dead', 'show', 'failing', 'f1');
-    expect(stdout).toMatch(/^error +the command ended with 65: no input$/m);
+    expect(stdout).toMatch(/^error +the command exited with code 65: no input$/m);
     expect(stdout).not.toMatch(/^stack/m);
   });
 

@@ -10,6 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Handler } from '../../src/client/index.ts';
 import { connect, RetryLater } from '../../src/client/index.ts';
 import { Authority, MountedSecret } from '../support/authority.ts';
+import { closedPort } from '../support/closed-port.ts';
 import { replacedFile } from '../support/replaced-file.ts';
 import { CliProcess, ServeProcess } from '../support/serve.ts';
 import type { Said } from '../support/terminal.ts';
@@ -19,13 +20,13 @@ import { until } from '../support/inbox.ts';
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-cli-'));
 const IMPATIENT = ['--delivery-backoff-initial-ms', '1ms', '--session-grace-ms', '200ms'];
 
-/** A task, as far as a test looks into it. */
+/** The fields of a task that the tests inspect. */
 interface Named {
   readonly id: string;
   readonly state: string;
 }
 
-/** What a benchmark says, as far as a test computes with it. */
+/** The fields of a benchmark report that the tests inspect. */
 interface Report {
   readonly ledger: { readonly accepted: number };
   readonly latencyMs: Readonly<Record<string, Readonly<Record<'p50' | 'p99' | 'max' | 'count', number>>>>;
@@ -62,7 +63,7 @@ function lines(text: string): { id?: string }[] {
 }
 
 describe('task', () => {
-  test('publish says what was accepted, and how durably', async () => {
+  test('task publish prints the id, mailbox and durability', async () => {
     expect(await json('task', 'publish', 'alice', 'hello', '--id', 'a1', '--type', 'greet')).toEqual({
       id: 'a1',
       mailbox: 'alice',
@@ -73,7 +74,7 @@ describe('task', () => {
     expect(stdout).toMatch(/^id +\S+\nmailbox +alice\ndurability +synced\n$/);
   });
 
-  test('get shows all that was said when it was published', async () => {
+  test('task get shows all options that the task was published with', async () => {
     const flags = ['--priority', 'high', '--deadline', '1h', '--delay', '30m', '--max-attempts', '3'];
     const more = ['--backoff', '2s', '--max-run', '1m', '--requester', 'bob', '--context', 'c1'];
     const body = ['--header', 'tenant=x', '--header', 'trace=1=2', '--content-type', 'application/json'];
@@ -96,7 +97,7 @@ describe('task', () => {
     expect(stdout).toMatch(/headers +tenant=x trace=1=2/);
   });
 
-  test('get says of a task that has ended only what is still known: not its priority, for example', async () => {
+  test('task get shows only the id, mailbox, state and shard of a finished task', async () => {
     await json('task', 'publish', 'type:plan', 'x', '--id', 'g2', '--priority', 'urgent');
     await json('task', 'cancel', 'g2');
     const get = ['task', 'get', 'g2', '--mailbox', 'type:plan'];
@@ -109,7 +110,7 @@ describe('task', () => {
     expect((await hub(...get)).stdout).toBe('id       g2\nmailbox  type:plan\nstate    cancelled\n');
   });
 
-  describe('why says what a task waits for, and what to do', () => {
+  describe('task why', () => {
     async function why(id: string, ...more: readonly string[]): Promise<object> {
       const { why, wait, state } = await json<{ why: string; wait?: object; state: string }>(
         'task',
@@ -120,7 +121,7 @@ describe('task', () => {
       return { why, state, ...wait };
     }
 
-    test('a worker', async () => {
+    test('a task in a mailbox without workers is reported with its position in the queue', async () => {
       await json('task', 'publish', 'unserved', 'x', '--id', 'w0');
       await json('task', 'publish', 'unserved', 'x', '--id', 'w1');
       expect(await why('w1')).toMatchObject({
@@ -128,12 +129,12 @@ describe('task', () => {
         cause: 'no-worker',
         ahead: 1,
         workers: 0,
-        why: expect.stringContaining('nobody works on unserved'),
+        why: expect.stringContaining('unserved has no workers'),
       });
       expect((await hub('task', 'why', 'w1')).stdout).toMatch(/shard +\d+ at \S+-/);
     });
 
-    test('a worker, though those of the capability may have been meant', async () => {
+    test('a task for an agent without workers gets a hint at the capability of the same name', async () => {
       const worker = await connect({ address: serve.grpc });
       try {
         await worker.work('type:sing', () => undefined);
@@ -142,11 +143,11 @@ describe('task', () => {
         const said = await terminal.run('task', 'publish', 'sing', 'x', '--id', 's1', '--broker', serve.grpc);
         expect(said).toMatchObject({
           code: 0,
-          stderr: 'Nobody works on sing. type:sing has workers; did you mean that?\n',
+          stderr: 'sing has no workers. type:sing has workers; did you mean that?\n',
         });
         expect(await why('s1')).toMatchObject({
           why: expect.stringMatching(
-            /^nobody works on sing: .*\. type:sing has workers; did you mean that\?$/,
+            /^sing has no workers: .*\. type:sing has workers; did you mean that\?$/,
           ),
         });
         await worker.work('sing', () => new Promise(() => {}));
@@ -157,12 +158,12 @@ describe('task', () => {
       }
     });
 
-    test('its time', async () => {
+    test('a delayed task is reported with its delivery time', async () => {
       await json('task', 'publish', 'unserved', 'x', '--id', 'w2', '--delay', '1h');
       expect(await why('w2')).toMatchObject({ state: 'delayed', cause: 'delay', until: expect.any(String) });
     });
 
-    test('a worker of its type, room, and the end of its work', async () => {
+    test('running, busy-worker, unaccepted-type and completed tasks each get their own explanation', async () => {
       const worker = await connect({ address: serve.grpc });
       const { promise, resolve } = Promise.withResolvers<void>();
       try {
@@ -173,7 +174,7 @@ describe('task', () => {
           state: 'running',
           cause: 'work',
           holderGone: false,
-          why: expect.stringMatching(/^ann has had it for \d+m?s \(session \w+, attempt 1 of 5\)$/),
+          why: expect.stringMatching(/^ann has been running it for \d+m?s \(session \w+, attempt 1 of 5\)$/),
         });
         expect((await hub('task', 'list', 'busy')).stdout).toMatch(
           / WORKER {2}WHY\nw3 .* ann\nw4 .* all workers are busy$/m,
@@ -197,16 +198,14 @@ describe('task', () => {
       }
     });
 
-    test('its next attempt, or somebody who looks at why it is dead', async () => {
+    test('postponed, retried and dead-lettered tasks each get their own explanation', async () => {
       const worker = await connect({ address: serve.grpc });
       try {
         await worker.work('occupied', () => Promise.reject(new RetryLater(3_600_000)));
         await json('task', 'publish', 'occupied', 'x', '--id', 'w10');
         await until(async () => JSON.stringify(await why('w10')).includes('backoff'));
         expect(await why('w10')).toMatchObject({
-          why: expect.stringMatching(
-            /^its worker has given it back for later; .* delivered again in (59m|1h)/,
-          ),
+          why: expect.stringMatching(/^its worker has postponed it; .* delivered again in (59m|1h)/),
         });
         await worker.work('fails', () => {
           throw new Error('not now');
@@ -221,7 +220,7 @@ describe('task', () => {
         await until(async () => JSON.stringify(await why('w7')).includes('dead'));
         expect(await why('w7')).toMatchObject({
           why: expect.stringMatching(
-            /gave up on it .* ago, .*: not now; to try again: agenthub dead replay fails w7$/,
+            /was dead-lettered .* ago, .*: not now; to try again: agenthub dead replay fails w7$/,
           ),
         });
       } finally {
@@ -229,7 +228,7 @@ describe('task', () => {
       }
     });
 
-    test('nothing, if it has ended: then it says how to ask for that', async () => {
+    test('a finished task is found only with --mailbox, and the error says so', async () => {
       await json('task', 'publish', 'unserved', 'x', '--id', 'w8');
       await json('task', 'cancel', 'w8');
       for (const verb of ['why', 'get', 'cancel']) {
@@ -246,20 +245,20 @@ describe('task', () => {
     });
   });
 
-  test('get shows the size and text of a payload without a content type', async () => {
+  test('task get shows the size and text of a payload without a content type', async () => {
     const terminal = new TestTerminal({}, 'hello');
     await terminal.run('task', 'publish', 'plain', '-', '--id', 'p1', '--broker', serve.grpc);
     expect((await hub('task', 'get', 'p1')).stdout).toMatch(/\npayload {3}5 bytes\nhello\n$/);
   });
 
-  test('get of bytes that are no text gives them in base64', async () => {
+  test('task get shows a binary payload in base64', async () => {
     const file = join(dir, 'bytes');
     writeFileSync(file, Buffer.from([0xff, 0x00, 0xfe]));
     await json('task', 'publish', 'alice', '--file', file, '--id', 'bytes');
     expect(await json('task', 'get', 'bytes')).toMatchObject({ payloadBase64: '/wD+' });
   });
 
-  test('publish reads standard input: as one task, or a task a line', async () => {
+  test('task publish reads standard input as one task, or with --lines as one task per line', async () => {
     const one = await new TestTerminal({}, 'from\na pipe').run(
       'task',
       'publish',
@@ -288,10 +287,10 @@ describe('task', () => {
     expect(listed).toHaveLength(2500);
     const first = await hub('task', 'list', 'lined', '-o', 'json');
     expect(JSON.parse(first.stdout)).toHaveLength(100);
-    expect(first.stderr).toBe('These are the first 100, and there are more: --limit shows them.\n');
+    expect(first.stderr).toBe('Showing the first 100; raise --limit to see more.\n');
   });
 
-  test('publish without a payload takes the file on standard input, and leaves a pipe alone', async () => {
+  test('task publish without a payload reads a redirected file, but refuses a pipe', async () => {
     const file = join(dir, 'redirected');
     writeFileSync(file, 'from a file');
     const publish = (stdin: Readable, id: string): Promise<Said> =>
@@ -302,13 +301,13 @@ describe('task', () => {
     expect(await json('task', 'get', 'r1')).toMatchObject({ payload: 'from a file' });
     expect(await publish(createReadStream('/dev/null'), 'r2')).toMatchObject({ code: 0, stderr: '' });
     expect(await json('task', 'get', 'r2')).toMatchObject({ payload: '' });
-    // Nobody ever ends it.
+    // This pipe never ends.
     const refused = await publish(new PassThrough(), 'r3');
-    expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining('say - to read it') });
+    expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining('pass - to read it') });
     expect((await hub('task', 'get', 'r3')).code).toBe(4);
   });
 
-  test('publish --lines does not wait for further lines, and counts their deadline from when they come', async () => {
+  test('task publish --lines publishes each line on arrival, and counts its deadline from then', async () => {
     const terminal = new TestTerminal();
     const pipe = new PassThrough();
     Object.assign(terminal, { stdin: pipe });
@@ -325,7 +324,7 @@ describe('task', () => {
     expect(second! > first!).toBe(true);
   });
 
-  test('publish --lines waits while its mailbox is full', async () => {
+  test('task publish --lines waits while its mailbox is full', async () => {
     const small = await ServeProcess.start(join(dir, 'small'), ['--limits-mailbox-depth', '1']);
     const terminal = new TestTerminal();
     const pipe = new PassThrough();
@@ -343,7 +342,7 @@ describe('task', () => {
     await small.end('SIGTERM');
   });
 
-  test('publish --lines ends with the first refusal, though more lines may come', async () => {
+  test('task publish --lines exits at the first refusal, even if the input is still open', async () => {
     const terminal = new TestTerminal();
     const pipe = new PassThrough();
     Object.assign(terminal, { stdin: pipe });
@@ -355,7 +354,7 @@ describe('task', () => {
     expect(stderr).toContain('after 0 accepted tasks');
   });
 
-  test('publish ends with the first signal, also while no answer comes', async () => {
+  test('task publish exits on the first signal, even if the broker does not respond', async () => {
     const mute = createServer().listen(0, '127.0.0.1');
     await once(mute, 'listening');
     const { port } = mute.address() as AddressInfo;
@@ -365,7 +364,7 @@ describe('task', () => {
     mute.close();
   });
 
-  test('list says what each task waits for', async () => {
+  test('task list shows what each task is waiting for', async () => {
     await using picky = await connect({ address: serve.grpc });
     await picky.work('reasons', () => {}, { types: ['other'] });
     await json('task', 'publish', 'reasons', 'x', '--id', 'v1', '--type', 'odd');
@@ -376,10 +375,10 @@ describe('task', () => {
     ]);
     await picky.close();
     const { stdout } = await hub('task', 'list', 'reasons');
-    expect(stdout).toMatch(/WHY\n.*nobody works on it\n.*delayed by its publisher\n/);
+    expect(stdout).toMatch(/WHY\n.*no workers\n.*delayed by its publisher\n/);
   });
 
-  test('what repeats says when, in each list and view, until it is cancelled', async () => {
+  test('list, get and why show the schedule of a recurring task until it is cancelled', async () => {
     const when = ['--repeat', '0 7 * * 1-5', '--time-zone', 'Europe/Berlin'];
     await json('task', 'publish', 'type:news', '', '--id', 'news', ...when);
     const repeat = { cron: '0 7 * * 1-5', timeZone: 'Europe/Berlin' };
@@ -388,15 +387,15 @@ describe('task', () => {
     expect(await said('list', 'type:news')).toMatch(/repeats 0 7 \* \* 1-5 Europe\/Berlin, next 20.*:00:00/);
     expect(await said('get', 'news')).toMatch(/repeats +0 7 \* \* 1-5 Europe\/Berlin\n/);
     expect(await said('why', 'news')).toMatch(/it repeats; the next run is in /);
-    // It is no backlog.
+    // Purging the backlog keeps schedules.
     expect(await json('task', 'purge', 'type:news', '--all')).toEqual({ mailbox: 'type:news', purged: 0 });
     expect(await json('task', 'cancel', 'news')).toMatchObject({ outcome: 'cancelled' });
     expect(await said('list', 'type:news')).toBe('No tasks.\n');
     const { code, stderr } = await hub('task', 'publish', 'type:news', '', '--time-zone', 'Europe/Berlin');
-    expect([code, stderr]).toEqual([2, expect.stringContaining('--time-zone goes with --repeat')]);
+    expect([code, stderr]).toEqual([2, expect.stringContaining('--time-zone requires --repeat')]);
   });
 
-  test('list filters and limits', async () => {
+  test('task list applies its filters and --limit', async () => {
     for (const id of ['l1', 'l2', 'l3'])
       await json('task', 'publish', 'list', 'x', '--id', id, '--type', `kind-${id}`);
     expect((await json<Named[]>('task', 'list', 'list')).map(({ id }) => id)).toEqual(['l1', 'l2', 'l3']);
@@ -410,7 +409,7 @@ describe('task', () => {
     expect((await hub('task', 'list', 'empty')).stdout).toBe('No tasks.\n');
   });
 
-  test('list shows first what a worker has had for longest, wherever it is', async () => {
+  test('task list --state running shows the longest-running task first, across mailboxes', async () => {
     await using worker = await connect({ address: serve.grpc });
     const begun: string[] = [];
     const hang: Handler = async (task, { signal, progress }) => {
@@ -436,7 +435,7 @@ describe('task', () => {
     for (const { to, id } of sent) await worker.cancel({ mailbox: to, id });
   });
 
-  test('purge deletes what waits in a mailbox, some of it or all', async () => {
+  test('task purge deletes the given waiting tasks of a mailbox, or all with --all', async () => {
     for (const id of ['p1', 'p2', 'p3']) await json('task', 'publish', 'heap', 'x', '--id', id);
     expect(await json('task', 'purge', 'heap', 'p2')).toEqual({ mailbox: 'heap', purged: 1 });
     expect(await json('task', 'list', 'heap')).toMatchObject([{ id: 'p1' }, { id: 'p3' }]);
@@ -446,7 +445,7 @@ describe('task', () => {
     expect(await json('task', 'list', 'heap')).toEqual([]);
   });
 
-  test('cancel ends a task, once', async () => {
+  test('task cancel ends a task, and fails for a finished or unknown one', async () => {
     await json('task', 'publish', 'cancel', 'x', '--id', 'c1');
     expect(await json('task', 'cancel', 'c1', '--mailbox', 'cancel')).toEqual({
       id: 'c1',
@@ -457,7 +456,7 @@ describe('task', () => {
     expect((await hub('task', 'get', 'nothing')).code).toBe(4);
   });
 
-  test('result takes what waits for an agent, or one of them, and the others stay', async () => {
+  test('task result consumes only the requested results, and leaves the others', async () => {
     for (const id of ['r1', 'r2', 'r3'])
       await json('task', 'publish', 'results', id, '--id', id, '--requester', 'carol');
     for (const id of ['r1', 'r2', 'r3'])
@@ -469,12 +468,12 @@ describe('task', () => {
     const rest = await hub('task', 'result', 'carol', '--limit', '2', '--wait', '20s', '-o', 'json');
     expect(lines(rest.stdout).map(({ id }) => id)).toEqual(['r1', 'r3']);
     expect((await hub('task', 'result', 'carol', '--wait', '100ms')).stdout).toBe(
-      'No results wait for carol.\n',
+      'No results are waiting for carol.\n',
     );
     expect((await hub('task', 'result', 'carol', 'r1', '--wait', '100ms')).code).toBe(4);
   });
 
-  test('result follows what comes until it is interrupted', async () => {
+  test('task result --follow streams results until it is interrupted', async () => {
     const terminal = new TestTerminal();
     const followed = terminal.run('task', 'result', 'dave', '--follow', '-o', 'json', '--broker', serve.grpc);
     for (const id of ['f1', 'f2']) {
@@ -488,7 +487,7 @@ describe('task', () => {
     expect(lines(stdout).map(({ id }) => id)).toEqual(['f1', 'f2']);
   });
 
-  test('tail shows what happens in mailboxes, and takes no task away', async () => {
+  test('tail shows the events of mailboxes without consuming tasks', async () => {
     const terminal = new TestTerminal();
     const tail = terminal.run('tail', 'type:tailed', 'tailed', '--type', 'x', '--broker', serve.grpc);
     await until(() => terminal.stderr.text.includes('Watching type:tailed, tailed'));
@@ -512,11 +511,11 @@ describe('task', () => {
     );
   });
 
-  test('tail has a line of JSON for each event, with the whole payload', async () => {
+  test('tail -o json prints one line per event, with the whole payload', async () => {
     const terminal = new TestTerminal();
     const tail = terminal.run('tail', 'taped', '-o', 'json', '--broker', serve.grpc);
     const payload = 'x'.repeat(1000);
-    // It does not say when it has begun.
+    // With JSON output, tail does not announce that it is watching.
     await until(async () => {
       await json('task', 'publish', 'taped', payload);
       return terminal.stdout.text.includes('queued');
@@ -527,7 +526,7 @@ describe('task', () => {
   });
 });
 
-test('what a worker answers does not command the terminal, and reaches a pipe as it is', async () => {
+test('escape codes in a result are removed for a terminal, and kept for a pipe', async () => {
   const answer = '\u001b]0;mine\u0007all\tis\nwell';
   await using worker = await connect({ address: serve.grpc });
   await worker.work('type:trick', () => answer);
@@ -540,7 +539,7 @@ test('what a worker answers does not command the terminal, and reaches a pipe as
 });
 
 describe('work', () => {
-  test('runs the command for each task, and what it prints is the result', async () => {
+  test('work runs the command for each task, and returns its output as the result', async () => {
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
     const exec = 'printf "%s:%s:%s " "$TASK_ID" "$TASK_TYPE" "$TASK_ATTEMPT"; tr a-z A-Z';
     const worked = terminal.run(
@@ -571,7 +570,7 @@ describe('work', () => {
     ]);
   });
 
-  test('without a command lets somebody at the terminal answer, and gives back what is open at the end', async () => {
+  test('work without --exec reads answers from the terminal, and requeues the open task on exit', async () => {
     const keyboard = Object.assign(new PassThrough(), { isTTY: true });
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' }, keyboard);
     const worked = terminal.run('work', 'type:approve', '--broker', serve.grpc);
@@ -597,7 +596,7 @@ describe('work', () => {
     });
   });
 
-  test('a kept result is printed again, and nothing is done for it; get shows it', async () => {
+  test('a kept result is printed again without rerunning the task, and task get shows it', async () => {
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
     const exec = ['--exec', 'cat', '--limit', '1', '--broker', serve.grpc];
     const worked = terminal.run('work', 'type:copy', ...exec);
@@ -614,7 +613,7 @@ describe('work', () => {
     expect((await hub(...get)).stdout).toMatch(/^result +.*6 bytes\n.*page 7/m);
   });
 
-  test('a command that fails is tried again, one that ends with 65 is not, and the requester is told why', async () => {
+  test('a failing command is retried unless it exits with 65, and the requester gets its error', async () => {
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
     const exec = 'echo "attempt $TASK_ATTEMPT" >&2; read kind; [ "$kind" = hopeless ] && exit 65; exit 1';
     const worked = terminal.run('work', 'breaker', '--exec', exec, '--broker', serve.grpc);
@@ -628,7 +627,7 @@ describe('work', () => {
     expect((await worked).code).toBe(0);
   });
 
-  test('what came with an error is printed, so that a result that is too large to be kept is not lost', async () => {
+  test('task publish --wait prints the payload of an error, so a result too large to keep is not lost', async () => {
     const worker = await connect({ address: serve.grpc });
     try {
       await worker.work('scanner', () => 'x'.repeat(3_200_000));
@@ -641,21 +640,21 @@ describe('work', () => {
     }
   });
 
-  test('a command that prints without end is stopped, and its task has failed for good', async () => {
+  test('a command with unbounded output is stopped, and its task fails permanently', async () => {
     const worked = hub('work', 'babbler', '--exec', 'yes', '--limit', '1');
     const { code, stderr } = await hub('task', 'publish', 'babbler', 'x', '--wait');
     expect({ code, stderr }).toEqual({ code: 3, stderr: expect.stringContaining('more than 6 MiB') });
     expect((await worked).code).toBe(0);
   });
 
-  test('a command that ends with 75 gives its task back for a while, which is no attempt', async () => {
+  test('a command that exits with 75 postpones its task without using an attempt', async () => {
     await json('task', 'publish', 'engaged', 'x', '--id', 'z0', '--max-attempts', '1');
     const { stdout } = await hub('work', 'engaged', '--exec', 'exit 75', '--limit', '1', '-o', 'json');
     expect(lines(stdout)).toMatchObject([{ id: 'z0', outcome: 'given back' }]);
     expect(await json('task', 'why', 'z0')).toMatchObject({ state: 'delayed', attempts: 0 });
   });
 
-  test('a cancelled task ends its command, and all that the command has started', async () => {
+  test('cancelling a task stops its command and the children of that command', async () => {
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
     const worked = terminal.run(
       'work',
@@ -678,7 +677,7 @@ describe('work', () => {
     await worked;
   });
 
-  test('a terminal that closes lets the command finish, and its task with it', async () => {
+  test('work lets a running command finish its task after the terminal closes', async () => {
     const go = join(dir, 'go');
     const exec = `while [ ! -e ${go} ]; do sleep 0.05; done; cat`;
     const worker = new CliProcess(['work', 'hung', '--exec', exec, '--broker', serve.grpc]);
@@ -693,7 +692,7 @@ describe('work', () => {
     expect((await worker.ended).code).toBe(0);
   });
 
-  test('a worker with a limit gives its commands time to finish, too', async () => {
+  test('work --limit lets running commands finish after SIGTERM', async () => {
     const [begun, go] = [join(dir, 'slow-begun'), join(dir, 'slow-go')];
     const slow = `touch ${begun}; while [ ! -e ${go} ]; do sleep 0.05; done`;
     const exec = `read word; [ $word = quick ] || { ${slow}; }; echo $word`;
@@ -713,7 +712,7 @@ describe('work', () => {
     expect((await worker.ended).code).toBe(0);
   });
 
-  test('a command that is stopped has time to clean up, also when the worker itself ends', async () => {
+  test('a stopped command has time to clean up, even when the worker is exiting', async () => {
     const [begun, clean] = [join(dir, 'begun'), join(dir, 'clean')];
     const exec = `trap 'sleep 0.3; touch ${clean}; exit 1' TERM; touch ${begun}; sleep 600 & wait`;
     const worker = new CliProcess(['work', 'tidy', '--exec', exec, '--grace', '0s', '--broker', serve.grpc]);
@@ -723,7 +722,7 @@ describe('work', () => {
     expect(existsSync(clean)).toBe(true);
   });
 
-  test('a second signal ends the commands, too, because their tasks go to others', async () => {
+  test('a second signal kills the running commands, because their tasks are redelivered', async () => {
     const file = join(dir, 'pid');
     const exec = `trap '' TERM; echo $$ > ${file}.new; mv ${file}.new ${file}; sleep 600`;
     const worker = new CliProcess(['work', 'hasty', '--exec', exec, '--broker', serve.grpc]);
@@ -736,7 +735,7 @@ describe('work', () => {
     await until(() => !existsSync(`/proc/${pid}`));
   });
 
-  test('a broker that stays away is told about, and worked for as soon as it is back', async () => {
+  test('work warns while the broker is down, and resumes when it is back', async () => {
     const folder = join(dir, 'away');
     const first = await ServeProcess.start(folder);
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
@@ -750,7 +749,7 @@ describe('work', () => {
     await second.end('SIGTERM');
   });
 
-  test('--wait gives up after its timeout, and the task is cancelled', async () => {
+  test('task publish --wait cancels the task after --timeout', async () => {
     const { code, stderr } = await hub(
       'task',
       'publish',
@@ -771,7 +770,7 @@ describe('work', () => {
 });
 
 describe('dead', () => {
-  test('ls, show, replay and purge', async () => {
+  test('dead letters can be listed, shown, replayed and purged', async () => {
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
     const worked = terminal.run(
       'work',
@@ -795,7 +794,7 @@ describe('dead', () => {
       payload: 'x',
     });
     expect((await hub('dead', 'show', 'mortal', 'nothing')).code).toBe(4);
-    // As the list calls it, too.
+    // The mailbox name that the list shows is accepted, too.
     expect(await json('dead', 'ls', 'dead:mortal')).toHaveLength(3);
     expect(await json('dead', 'show', 'dead:mortal', 'd1')).toMatchObject({ id: 'd1' });
     expect((await hub('dead', 'purge', 'dead:mortal', 'nope')).code).toBe(4);
@@ -826,9 +825,9 @@ describe('dead', () => {
   });
 });
 
-test('who forgets that a capability begins with type: is told where its tasks are', async () => {
+test('a mailbox name without its type: prefix gets a hint at the capability', async () => {
   await json('task', 'publish', 'type:fold', 'x', '--id', 'f1');
-  const hint = 'hint: there are some at type:fold\n';
+  const hint = 'hint: type:fold has matching tasks\n';
   for (const command of ['list fold', 'purge fold --all']) {
     expect(await hub('task', ...command.split(' '))).toMatchObject({ code: 0, stderr: hint });
   }
@@ -841,7 +840,7 @@ test('who forgets that a capability begins with type: is told where its tasks ar
   expect((await hub('task', 'list', 'fold', '-o', 'json')).stderr).toBe('');
 });
 
-test('a dead letter is counted as one, not as a task that is queued', async () => {
+test('a dead letter is counted as dead, not as queued', async () => {
   const queued = async (): Promise<number> => (await json<{ queued: number }>('top', '--once')).queued;
   const before = await queued();
   await json('task', 'publish', 'doomed', 'x', '--deadline', '1ms');
@@ -850,8 +849,8 @@ test('a dead letter is counted as one, not as a task that is queued', async () =
   expect(await queued()).toBe(before);
 });
 
-describe('looking', () => {
-  test('mailboxes, agents and shards are tables for people and arrays for programs', async () => {
+describe('inspection and administration', () => {
+  test('mailboxes, agents and shards print tables, or JSON arrays', async () => {
     const client = await connect({ address: serve.grpc });
     await client.work('watched', () => undefined, { agent: 'watcher', types: ['a', 'b'], concurrency: 7 });
     await json('task', 'publish', 'waiting', 'x');
@@ -882,7 +881,7 @@ describe('looking', () => {
     ]);
     expect((await hub('agents')).stdout).toMatch(/watcher +watched +worker/);
     expect((await hub('agents', 'nobody')).stdout).toBe(
-      'No agent whose name starts with nobody works on anything or listens.\n',
+      'No agent whose name starts with nobody is attached to a mailbox.\n',
     );
     const shards = await json<object[]>('shards');
     expect(shards).toHaveLength(16);
@@ -891,7 +890,7 @@ describe('looking', () => {
     await client.close();
   });
 
-  test('cluster describes the brokers; drain empties the one that is asked, and can be taken back', async () => {
+  test('cluster describes the brokers, and cluster drain drains the addressed broker until it is cancelled', async () => {
     const other = await ServeProcess.start(join(dir, 'drained'));
     try {
       const run = (...args: string[]): Promise<Said> =>
@@ -925,7 +924,7 @@ describe('looking', () => {
     }
   });
 
-  test('who waits for a drain goes on only if the broker is empty', async () => {
+  test('cluster drain --wait succeeds only when the broker is empty', async () => {
     const other = await ServeProcess.start(join(dir, 'emptied'));
     const worker = await connect({ address: other.grpc });
     try {
@@ -943,7 +942,7 @@ describe('looking', () => {
       await run('cluster', 'drain', '--cancel');
       await run('task', 'purge', 'held', '--all');
       expect(await drain()).toMatchObject({ code: 0, state: 'drained', tasksLeft: 0 });
-      // It is written down who began or took it back, and not who looked at it.
+      // The audit log records starting and cancelling a drain, but not polling its status.
       const { stderr } = await other.end('SIGTERM');
       expect(stderr.match(/"drain: done"/g)).toHaveLength(4);
     } finally {
@@ -953,7 +952,7 @@ describe('looking', () => {
   });
 
   test('top shows rates, latencies and the fullest mailboxes', async () => {
-    // More than what other tests have left behind, except for one of them.
+    // Enough tasks to rank among the mailboxes that other tests have filled.
     for (let task = 0; task < 5; task++) await json('task', 'publish', 'fullest', 'x');
     const { code, stdout } = await hub('top', '--once');
     expect(code).toBe(0);
@@ -967,7 +966,7 @@ describe('looking', () => {
     });
   });
 
-  test('top shows each broker, and the shards that have something to do', async () => {
+  test('top shows each broker, and the shards that have load', async () => {
     const { code, stdout } = await hub('top', '--once', '--here');
     expect(code).toBe(0);
     for (const part of ['BROKER', 'OWNER', 'TASKS/S']) expect(stdout).toContain(part);
@@ -976,18 +975,18 @@ describe('looking', () => {
     expect(new Set(shards.map(({ pool }) => pool))).toEqual(new Set(['default']));
   });
 
-  test('a shard of a broker on its own can not be moved, and says why', async () => {
+  test('shards move is refused on a standalone broker, with the reason', async () => {
     const { broker } = await json<{ broker: string }>('cluster');
     const { code, stderr } = await hub('shards', 'move', '3', broker);
     expect(code).toBe(5);
-    expect(stderr).toContain('on its own');
+    expect(stderr).toContain('is standalone');
     expect((await hub('shards', 'move', '3', 'nobody')).code).toBe(4);
     expect((await hub('shards', 'move', 'x', broker)).code).toBe(2);
     expect(await json('shards', 'unpin', '3')).toEqual({ shard: 3, broker: '' });
     expect((await hub('shards', 'unpin', '99')).code).toBe(2);
   });
 
-  test('top goes on while its broker is replaced', async () => {
+  test('top keeps running while its broker is replaced', async () => {
     const flags = ['--data-log', 'memory'];
     const former = await ServeProcess.start(dir, flags);
     const terminal = new TestTerminal();
@@ -1003,7 +1002,7 @@ describe('looking', () => {
     await next.end('SIGTERM');
   });
 
-  test('top keeps its first lines in sight on a small terminal', async () => {
+  test('top truncates its view to the height of a small terminal', async () => {
     const terminal = new TestTerminal();
     Object.assign(terminal.stdout, { isTTY: true, rows: 5 });
     const watched = terminal.run('top', '--interval', '10ms', '--broker', serve.grpc);
@@ -1013,7 +1012,7 @@ describe('looking', () => {
     for (const look of stdout.split('\u001b[H\u001b[J').slice(1)) expect(look.split('\n')).toHaveLength(5);
   });
 
-  test('top goes on until it is interrupted', async () => {
+  test('top runs until it is interrupted', async () => {
     const terminal = new TestTerminal();
     const watched = terminal.run('top', '--interval', '10ms', '-o', 'json', '--broker', serve.grpc);
     await until(() => terminal.stdout.text.split('\n').length > 3);
@@ -1027,7 +1026,7 @@ describe('looking', () => {
 describe('bench', () => {
   const short = ['--duration', '500ms', '--warmup', '200ms'];
 
-  test('at a rate: nothing lost, doubled or out of order, and percentiles for each measure', async () => {
+  test('bench at a fixed rate reports no lost, duplicated or reordered tasks, and percentiles of each latency', async () => {
     const report = await json<Report>(
       'bench',
       ...short,
@@ -1050,7 +1049,7 @@ describe('bench', () => {
     expect(Math.abs(accepted - 350)).toBeLessThanOrEqual(4);
     const measured = report.latencyMs['ack']!.count;
     expect(measured).toBeGreaterThan(0);
-    // What was due in the warm-up does not count.
+    // Tasks that were due during the warm-up are not measured.
     expect(measured).toBeLessThan(accepted);
     for (const measure of ['ack', 'delivered', 'completed']) {
       const { p50, p99, max, count } = report.latencyMs[measure]!;
@@ -1060,17 +1059,17 @@ describe('bench', () => {
     }
   });
 
-  test('saturated, without results, for people', async () => {
+  test('bench at saturation with --no-results prints a text report without result latencies', async () => {
     const flags = ['--scenario', 'saturation', '--no-results', '--unfinished', '1000', '--payload', '100'];
     const { code, stdout } = await hub('bench', ...short, ...flags);
     expect(code).toBe(0);
     expect(stdout).toContain('publish → delivered');
     expect(stdout).not.toContain('publish → result');
-    expect(stdout).toContain('Nothing lost, doubled or out of order.');
+    expect(stdout).toContain('Nothing lost, duplicated or out of order.');
   });
 
-  test('with connections that break, bursts, sizes and priorities: nothing is lost, and there is a picture', async () => {
-    // One that gives clients the usual time to come back: who comes later may get results twice.
+  test('bench loses nothing with broken connections, bursts, mixed sizes and priorities, and writes a chart', async () => {
+    // This broker has the default grace period: a session that resumes too late may get results twice.
     const patient = await ServeProcess.start(join(dir, 'patient'));
     const plot = join(dir, 'bench.svg');
     const load = ['--rate', '400', '--fan-out', '4', '--payload', '64,1KiB,16KiB', '--mixed-priorities'];
@@ -1089,20 +1088,20 @@ describe('bench', () => {
     await patient.end('SIGTERM');
   });
 
-  test('payloads that the broker never takes end it, with the reason', async () => {
+  test('bench exits with the reason if the broker refuses its payloads permanently', async () => {
     const few = ['--publishers', '1', '--batch', '1'];
     const { code, stderr } = await hub('bench', '--saturate', '--payload', '5MiB', ...few);
     expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining('limits.taskBytes') });
   });
 
-  test('an interrupt ends it also before there is any load', async () => {
+  test('bench can be interrupted before the load starts', async () => {
     const terminal = new TestTerminal();
     const measured = terminal.run('bench', '--duration', '1h', '--broker', serve.grpc);
     terminal.interrupt();
     expect(await measured).toMatchObject({ code: 8, stdout: '' });
   });
 
-  test('an interrupt ends it early, with a report', async () => {
+  test('bench prints a report when it is interrupted under load', async () => {
     const accepted = async (): Promise<number> =>
       (await json<{ readonly accepted: number }>('top', '--once')).accepted;
     const before = await accepted();
@@ -1119,7 +1118,7 @@ describe('bench', () => {
   });
 });
 
-test('mcp ends with the first signal, also if that comes while it connects', async () => {
+test('mcp exits on the first signal, even while it is connecting', async () => {
   const terminal = Object.assign(new TestTerminal(), { stdin: new PassThrough() });
   const served = terminal.run('mcp', '--broker', serve.grpc);
   terminal.interrupt();
@@ -1128,39 +1127,39 @@ test('mcp ends with the first signal, also if that comes while it connects', asy
 
 describe('errors', () => {
   test.each([
-    ['an option that does not exist', ['task', 'list', '--nope'], /unknown option '--nope'/],
-    ['nearly an option', ['bench', '--ratee', '5'], /Did you mean --rate/],
-    ['a command that does not exist', ['task', 'frobnicate'], /unknown command 'frobnicate'/],
+    ['an unknown option', ['task', 'list', '--nope'], /unknown option '--nope'/],
+    ['a misspelled option', ['bench', '--ratee', '5'], /Did you mean --rate/],
+    ['an unknown command', ['task', 'frobnicate'], /unknown command 'frobnicate'/],
     ['a missing argument', ['task', 'publish'], /missing required argument 'mailbox'/],
-    ['a value that is not accepted', ['task', 'list', '--limit', 'many'], /whole number/],
-    ['an argument that is not accepted', ['shards', 'move', 'x', 'y'], /^error: value 'x' is invalid/],
-    ['a duration that is none', ['task', 'publish', 'a', 'b', '--delay', 'soon'], /such as 500ms/],
-    ['a duration without a unit', ['task', 'publish', 'a', '--wait', '--timeout', '30'], /Say 30s or 30ms/],
+    ['an invalid option value', ['task', 'list', '--limit', 'many'], /whole number/],
+    ['an invalid argument', ['shards', 'move', 'x', 'y'], /^error: value 'x' is invalid/],
+    ['an invalid duration', ['task', 'publish', 'a', 'b', '--delay', 'soon'], /such as 500ms/],
     [
-      'a word that is none of the choices',
-      ['task', 'publish', 'a', 'b', '--priority', 'asap'],
-      /Allowed choices/,
+      'a duration without a unit',
+      ['task', 'publish', 'a', '--wait', '--timeout', '30'],
+      /Add a unit: 30s or 30ms/,
     ],
-    ['no pause between two looks', ['top', '--interval', '0'], /--interval must be longer than 0/],
-    ['a rate for as many as there can be', ['bench', '--rate', '5', '--saturate'], /cannot be used with/],
-    ['a bench that does not last', ['bench', '--duration', '0'], /--duration must be longer than 0/],
-    ['more tasks at a time than mailboxes', ['bench', '--fan-out', '200'], /there are 10: set --mailboxes/],
-    ['a picture that has no place', ['bench', '--plot', '/nowhere/bench.svg'], /can't be written/],
+    ['an unknown choice', ['task', 'publish', 'a', 'b', '--priority', 'asap'], /Allowed choices/],
+    ['a refresh interval of 0', ['top', '--interval', '0'], /--interval must be longer than 0/],
+    ['--rate with --saturate', ['bench', '--rate', '5', '--saturate'], /cannot be used with/],
+    ['a benchmark duration of 0', ['bench', '--duration', '0'], /--duration must be longer than 0/],
+    [
+      'a fan-out above the number of mailboxes',
+      ['bench', '--fan-out', '200'],
+      /there are 10: set --mailboxes/,
+    ],
+    ['a chart path that is not writable', ['bench', '--plot', '/nowhere/bench.svg'], /can't be written/],
     ['a header without a value', ['task', 'publish', 'a', 'b', '--header', 'x'], /name=value/],
-    ['a file that is not there', ['task', 'publish', 'a', '--file', '/nowhere/at-all'], /can't be read/],
+    ['a missing payload file', ['task', 'publish', 'a', '--file', '/nowhere/at-all'], /can't be read/],
     ['a timeout without --wait', ['task', 'publish', 'a', 'b', '--timeout', '1s'], /--wait/],
-    ['lines and a payload', ['task', 'publish', 'a', 'b', '--lines'], /--lines/],
-    ['an address that is none', ['task', 'list', '--broker', 'a:b:c'], /--broker/],
-    ['a port that is none', ['task', 'list', '--broker', 'a:99999'], /--broker must be a host and a port/],
-    ['a token that can not be', ['task', 'list', '--token', 'wrong'], /client.token: .*\(flag --token\)/],
-    ['authorities that are not there', ['task', 'list', '--ca-file', '/nowhere/ca.pem'], /can't be read/],
-    [
-      'a configuration file that is not there',
-      ['config', 'show', '--config', '/nowhere.yaml'],
-      /can't be read/,
-    ],
-    ['a configuration value that is not accepted', ['config', 'show', '--port', 'x'], /grpc.port/],
-  ])('%s: exit code 2, and one line that says what to do', async (_what, args, message) => {
+    ['--lines with a payload', ['task', 'publish', 'a', 'b', '--lines'], /--lines/],
+    ['a malformed address', ['task', 'list', '--broker', 'a:b:c'], /--broker/],
+    ['a port out of range', ['task', 'list', '--broker', 'a:99999'], /--broker must be a host and a port/],
+    ['a malformed token', ['task', 'list', '--token', 'wrong'], /client.token: .*\(flag --token\)/],
+    ['a missing CA file', ['task', 'list', '--ca-file', '/nowhere/ca.pem'], /can't be read/],
+    ['a missing configuration file', ['config', 'show', '--config', '/nowhere.yaml'], /can't be read/],
+    ['an invalid configuration value', ['config', 'show', '--port', 'x'], /grpc.port/],
+  ])('%s causes exit code 2, and a message without a stack trace', async (_what, args, message) => {
     const { code, stdout, stderr } = await new TestTerminal({ AGENTHUB_BROKER_ADDR: serve.grpc }).run(
       ...args,
     );
@@ -1170,32 +1169,33 @@ describe('errors', () => {
     expect(stderr).not.toMatch(/\n +at /);
   });
 
-  test('a mailbox that can not be is refused by the broker: exit code 2', async () => {
+  test('an invalid mailbox name is refused by the broker, with exit code 2', async () => {
     const { code, stderr } = await hub('task', 'publish', 'reply:x#y', 'z');
     expect(code).toBe(2);
     expect(stderr).toMatch(/^error: /);
   });
 
-  test('a Node that is too old: exit code 2, and which one it takes', async () => {
+  test('an unsupported Node version causes exit code 2, and a message with the minimum version', async () => {
     const old = "data:text/javascript,Object.defineProperty(process,'versions',{value:{node:'20.20.2'}})";
     const { code, stderr } = await new CliProcess(['config', 'show'], { NODE_OPTIONS: `--import=${old}` })
       .ended;
     const { engines } = JSON.parse(readFileSync('package.json', 'utf8')) as { engines: { node: string } };
     expect({ code, stderr }).toEqual({
       code: 2,
-      stderr: `error: AgentHub needs Node ${engines.node.replace('>=', '')} or newer, and this is 20.20.2\n`,
+      stderr: `error: AgentHub needs Node ${engines.node.replace('>=', '')} or newer; found 20.20.2\n`,
     });
   });
 
-  test('no broker: exit code 7, and how to start one', async () => {
+  test('an unreachable broker causes exit code 7, and a hint on how to start one', async () => {
+    using closed = await closedPort();
     for (const command of [['list'], ['publish', 'a', 'b']]) {
-      const { code, stderr } = await new TestTerminal().run('task', ...command, '--broker', '127.0.0.1:1');
+      const { code, stderr } = await new TestTerminal().run('task', ...command, '--broker', closed.address);
       expect(code).toBe(7);
       expect(stderr).toContain('agenthub serve');
     }
   });
 
-  test('a program reads errors as JSON', async () => {
+  test('errors are JSON with -o json', async () => {
     const { code, stderr } = await hub('task', 'get', 'nothing', '-o', 'json');
     expect(code).toBe(4);
     expect(JSON.parse(stderr)).toEqual({
@@ -1203,18 +1203,18 @@ describe('errors', () => {
     });
   });
 
-  test('--debug shows where it came from', async () => {
+  test('--debug prints the stack trace of an error', async () => {
     const { stderr } = await hub('task', 'get', 'nothing', '--debug');
     expect(stderr).toMatch(/\n +at /);
   });
 
-  test('a group without a verb shows what there is', async () => {
+  test('a command group without a subcommand prints its help', async () => {
     const { code, stderr } = await new TestTerminal().run('task');
     expect(code).toBe(2);
     expect(stderr).toContain('publish');
   });
 
-  test('help and version are no errors, and every command has examples', async () => {
+  test('--help and --version exit with 0, and the help of a command has examples', async () => {
     expect(await new TestTerminal().run('--version')).toMatchObject({ code: 0, stdout: '0.0.0\n' });
     for (const command of [
       'serve',
@@ -1241,7 +1241,7 @@ describe('tokens', () => {
   const AGENT = 'agent-token-0123456789';
   const ADMIN = 'admin-token-0123456789';
 
-  test('are taken from the flag or the environment; without the right one it is exit code 6', async () => {
+  test('the token comes from the flag or the environment, and a missing or insufficient one causes exit code 6', async () => {
     const env = { AGENTHUB_AUTH_TOKENS: AGENT, AGENTHUB_AUTH_ADMIN_TOKENS: ADMIN };
     const locked = await ServeProcess.start(join(dir, 'locked'), [], env);
     try {
@@ -1249,7 +1249,7 @@ describe('tokens', () => {
         new TestTerminal(env).run(...args, '--broker', locked.grpc);
       const nobody = await run({}, 'task', 'list');
       expect(nobody.code).toBe(6);
-      expect(nobody.stderr).toContain('hint: give a token with --token');
+      expect(nobody.stderr).toContain('hint: pass a token with --token');
       expect((await run({ AGENTHUB_CLIENT_TOKEN: AGENT }, 'task', 'list')).code).toBe(0);
       expect((await run({ AGENTHUB_CLIENT_TOKEN: AGENT }, 'shards')).code).toBe(6);
       expect((await run({ AGENTHUB_CLIENT_TOKEN: AGENT }, 'shards', '--token', ADMIN)).code).toBe(0);
@@ -1258,7 +1258,7 @@ describe('tokens', () => {
     }
   });
 
-  test('a worker comes back with the token that its configuration has by then', async () => {
+  test('a worker reconnects with the current token of its configuration file', async () => {
     const other = 'other-token-0123456789';
     const config = join(dir, 'client.yaml');
     const renew = (token: string): string => {
@@ -1282,7 +1282,7 @@ describe('tokens', () => {
 });
 
 describe('config', () => {
-  test('a flag beats the environment, which beats the file, which beats the default; each says where it is from', async () => {
+  test('config show gives the source of each value, and flags override variables, the file and defaults', async () => {
     const file = join(dir, 'hub.yaml');
     writeFileSync(
       file,
@@ -1309,7 +1309,7 @@ describe('config', () => {
     expect(set.stdout).toContain('limits.sessions');
   });
 
-  test('path says which file is read', async () => {
+  test('config path prints the path of the configuration file', async () => {
     expect((await new TestTerminal({ AGENTHUB_CONFIG: '/etc/hub.yaml' }).run('config', 'path')).stdout).toBe(
       '/etc/hub.yaml\n',
     );
@@ -1318,17 +1318,17 @@ describe('config', () => {
     );
   });
 
-  test("clients find the broker by the first AgentHub's variables", async () => {
+  test('clients find the broker by the variables of the Go AgentHub', async () => {
     const [host = '', port = ''] = serve.grpc.split(':');
     const env = { AGENTHUB_BROKER_ADDR: host, AGENTHUB_BROKER_PORT: port };
     expect((await new TestTerminal(env).run('task', 'list')).code).toBe(0);
   });
 });
 
-test('who waits for a result is told how far it is, and what it waits for', async () => {
+test('task publish --wait shows what the task is waiting for, and its progress', async () => {
   const terminal = new TestTerminal();
   const waiting = terminal.run('task', 'publish', 'deserted', 'x', '--wait', '--broker', serve.grpc);
-  await until(() => terminal.stderr.text.includes('nobody works on deserted'));
+  await until(() => terminal.stderr.text.includes('deserted has no workers'));
   const worker = await connect({ address: serve.grpc });
   await worker.work('deserted', async (_task, context) => {
     context.progress(40, 'almost\u001b[2J');
@@ -1339,14 +1339,14 @@ test('who waits for a result is told how far it is, and what it waits for', asyn
   await worker.close();
 });
 
-test('task list leaves out results that nobody has taken', async () => {
+test('task list omits undelivered results', async () => {
   await json('task', 'publish', 'taken', 'x', '--id', 't1', '--requester', 'absent');
   await json('task', 'cancel', 't1');
   await until(async () => (await json<object[]>('mailboxes', 'reply:absent')).length > 0);
   expect(await json('task', 'list', '--requester', 'absent')).toEqual([]);
 });
 
-test('who mixes up list and ls, or get and show, is understood', async () => {
+test('list and ls are synonyms, as are get and show', async () => {
   for (const noun of ['task', 'dead', 'shards'])
     for (const verb of ['ls', 'list']) expect((await hub(noun, verb)).code).toBe(0);
   expect(await json('task', 'publish', 'fay', 'hello', '--id', 'f1')).toMatchObject({ id: 'f1' });
@@ -1355,12 +1355,12 @@ test('who mixes up list and ls, or get and show, is understood', async () => {
   expect(stdout).toMatch(/^Usage: agenthub task list \[options\]/);
 });
 
-test('help knows commands of two words', async () => {
+test('help accepts a subcommand', async () => {
   expect((await hub('help', 'task', 'publish')).stdout).toContain('Usage: agenthub task publish');
 });
 
 describe('serve', () => {
-  test('as a process: says how to try it, and a command ends with the right code', async () => {
+  test('serve prints how to connect, and its process and a client process exit with the right codes', async () => {
     const dataDir = join(dir, 'spoken');
     const process = new CliProcess(['serve', '--data-dir', dataDir, '--port', '0', '--http-port', '0']);
     const banner = await process.says('--wait');
@@ -1373,7 +1373,7 @@ describe('serve', () => {
     expect(stderr).toContain('the broker has stopped');
   });
 
-  test('that asks for certificates says that a client needs one', async () => {
+  test('serve with mutual TLS prints that clients need a certificate', async () => {
     const authority = new Authority();
     const secret = new MountedSecret(authority.issue(), authority.cert);
     const { certFile, keyFile, clientCaFile } = secret;
@@ -1393,7 +1393,7 @@ describe('serve', () => {
     authority.remove();
   });
 
-  test('a second signal ends it at once', async () => {
+  test('a second signal stops serve immediately', async () => {
     const stubborn = await ServeProcess.start(join(dir, 'stubborn'), ['--stop-deadline-ms', '10m']);
     const client = await connect({ address: stubborn.grpc });
     const begun = Promise.withResolvers<void>();
@@ -1409,14 +1409,15 @@ describe('serve', () => {
     await client.close({ graceMs: 0 });
   });
 
-  test('one that waits for its log need not be waited for', async () => {
-    const nowhere = ['--data-log', 'jetstream', '--nats-servers', '127.0.0.1:1'];
+  test('serve exits on SIGTERM while it is waiting for NATS', async () => {
+    using closed = await closedPort();
+    const nowhere = ['--data-log', 'jetstream', '--nats-servers', closed.address];
     const waiting = new ServeProcess(join(dir, 'waiting'), nowhere);
     await until(() => waiting.stderr.includes('trying again'));
     expect((await waiting.end('SIGTERM')).code).toBe(0);
   });
 
-  test('a folder that another broker holds is refused', async () => {
+  test('serve refuses a data folder that another broker has locked', async () => {
     const { code, stderr } = await new CliProcess([
       'serve',
       '--data-dir',
@@ -1430,7 +1431,7 @@ describe('serve', () => {
     expect(stderr).toMatch(/error: .*another/);
   });
 
-  test('a port that is taken is refused, with the port', async () => {
+  test('serve refuses a port that is in use, and names it', async () => {
     const free = { '--port': '0', '--http-port': '0' };
     for (const taken of [{ '--port': serve.grpc }, { '--http-port': serve.http }]) {
       const ports = Object.entries({ ...free, ...taken }).flatMap(([flag, at]) => [
@@ -1444,14 +1445,13 @@ describe('serve', () => {
     }
   });
 
-  test('listening beyond this machine without a token is refused', async () => {
-    const { code, stderr } = await new CliProcess(['serve', '--data-log', 'memory', '--grpc-host', '0.0.0.0'])
-      .ended;
+  test('serve refuses to listen beyond loopback without authentication', async () => {
+    const { code, stderr } = await new ServeProcess(join(dir, 'exposed'), ['--grpc-host', '0.0.0.0']).ended;
     expect(code).toBe(2);
     expect(stderr).toContain('--insecure');
   });
 
-  test('SIGTERM under load: exit code 0, and all that was acknowledged is there again', async () => {
+  test('serve exits with 0 on SIGTERM under load, and loses no acknowledged task', async () => {
     const folder = join(dir, 'stopped');
     const flags = ['--stop-deadline-ms', '5s'];
     const first = await ServeProcess.start(folder, flags);

@@ -40,7 +40,7 @@ afterAll(async () => {
   rmSync(dir, { recursive: true, force: true });
 });
 
-/** Where a broker keeps its tasks, in the words of its command line. */
+/** The flags that locate the log of a broker. */
 type Where = readonly string[];
 
 function inFolder(name: string, shards: number): Where {
@@ -81,14 +81,14 @@ function importing(from: Where, to: ServeProcess): CliProcess {
   return new CliProcess(['import', ...from, '--broker', to.grpc, '--token', ROOT, '-o', 'json']);
 }
 
-/** Moves what a stopped broker holds into that one. A folder or a prefix is enough: either says how it was made. */
+/** Imports the log of a stopped broker. `--shards` is omitted, because the import reads it from the log. */
 async function move(from: Where, to: ServeProcess): Promise<unknown> {
   const { code, stdout, stderr } = await importing(from.slice(0, from.indexOf('--shards')), to).ended;
   expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
   return JSON.parse(stdout);
 }
 
-/** All that the broker holds in those namespaces, as it shows it; where it holds it is its own affair. */
+/** All tasks of the test namespaces, without their shards, which differ between brokers. */
 async function held(broker: ServeProcess): Promise<unknown[]> {
   const found: Partial<TaskView>[] = [];
   for (const token of [ACME, NOBODY]) {
@@ -99,7 +99,7 @@ async function held(broker: ServeProcess): Promise<unknown[]> {
   return found.sort((a, b) => `${a.mailbox}/${a.id}`.localeCompare(`${b.mailbox}/${b.id}`));
 }
 
-test('all that a broker holds moves to NATS, and back into a folder, as it was', async () => {
+test('tasks, results and dead letters are imported unchanged from a folder to NATS, and back', async () => {
   const old = await serve(inFolder('old', 4));
   for (const token of [ACME, NOBODY]) {
     const planner = await hubOf(old.grpc, 'planner', token);
@@ -147,7 +147,7 @@ test('all that a broker holds moves to NATS, and back into a folder, as it was',
   await old.end('SIGTERM');
 
   const cluster = await serve([...onNats('new', 8), ...inFolder('old', 8)]);
-  // Who has only changed where tasks are kept is told where the others are.
+  // A JetStream broker that finds a file log in its data folder suggests the import.
   await until(() => cluster.stderr.includes('agenthub import'));
   const moved = { tasks: 108, results: 6, deadLetters: 2, left: 0 };
   expect(await move(inFolder('old', 4), cluster)).toEqual(moved);
@@ -169,7 +169,7 @@ test('all that a broker holds moves to NATS, and back into a folder, as it was',
   }
 }, 180_000);
 
-test('a cluster that keeps its tasks in memory can be left, and a wrong prefix is refused', async () => {
+test('a cluster with NATS memory storage can be imported, and a wrong stream prefix is refused', async () => {
   const cluster = await serve([...onNats('small', 3), '--nats-storage', 'memory']);
   const planner = await hubOf(cluster.grpc, 'planner', ACME);
   await planner.publish({ to: 'idle', payload: 'x' });
@@ -177,11 +177,11 @@ test('a cluster that keeps its tasks in memory can be left, and a wrong prefix i
   const next = await serve(inFolder('next', 2));
   const wrong = await importing(onNats('smal', 3), next).ended;
   expect(wrong.code).toBe(4);
-  expect(wrong.stderr).toContain('name its prefix');
+  expect(wrong.stderr).toContain('specify the prefix');
   expect(await move(onNats('small', 3), next)).toMatchObject({ tasks: 1, left: 0 });
 }, 180_000);
 
-test('a cluster with a single NATS server moves to one with three, with no more rights than its brokers have', async () => {
+test('an import from one NATS server to three needs only the NATS permissions of a broker', async () => {
   const seed = newNatsSeed();
   const nkeyFile = join(dir, 'nkey');
   writeFileSync(nkeyFile, seed);
@@ -208,7 +208,7 @@ test('a cluster with a single NATS server moves to one with three, with no more 
   }
 }, 180_000);
 
-test('an import that is killed and repeated while workers are busy brings each task once, and who asked is answered', async () => {
+test('an import that is killed and resumed under load delivers each task once, and the requester gets its result', async () => {
   const port = await freePort();
   const old = await serve(inFolder('busy', 4), port);
   const planner = await hubOf(old.grpc, 'planner', NOBODY);

@@ -30,7 +30,7 @@ afterAll(async () => {
   rmSync(dir, { recursive: true, force: true });
 });
 
-/** An application that runs `agenthub mcp`. */
+/** Starts an MCP client that runs `agenthub mcp`. */
 async function started(...flags: readonly string[]): Promise<Client> {
   const client = new Client({ name: 'test', version: '1' });
   const args = ['mcp', '--broker', broker.grpc, '--wait', '1s', ...flags];
@@ -52,7 +52,7 @@ async function finished(tool: string, input: Record<string, unknown>, by = app):
   return id === undefined ? answer : finished('get_result', { task_id: id }, by);
 }
 
-/** What a tool answers: its text, after `error: ` if it has failed. */
+/** Calls a tool, and returns its text, prefixed with `error: ` if it has failed. */
 async function call(
   tool: string,
   input: Record<string, unknown> = {},
@@ -64,7 +64,7 @@ async function call(
   return isError === true ? `error: ${said}` : said;
 }
 
-test('a model sees who is there, gives an agent a task, and hears of its progress', async () => {
+test('list_agents shows the workers, and ask_agent reports progress and returns the result', async () => {
   const heard: unknown[] = [];
   await hub.work({ capability: 'shout' }, async (task, context) => {
     context.progress(50, 'half of it');
@@ -77,7 +77,7 @@ test('a model sees who is there, gives an agent a task, and hears of its progres
   expect(heard).toContainEqual({ progress: 50, total: 100, message: 'half of it' });
 });
 
-test('who may not list agents is told what to do without', async () => {
+test('list_agents tells a model without permission how to proceed', async () => {
   const token = 'planner-token-0123456789';
   const policy = join(dir, 'policy.yaml');
   writeFileSync(policy, `rules: [{ who: ['token:*'], be: ['*'], publish: ['*'] }]`);
@@ -90,25 +90,25 @@ test('who may not list agents is told what to do without', async () => {
   await guarded.end('SIGKILL');
 });
 
-test('a model sees which tasks there are, and what is wrong with them', async () => {
+test('list_tasks shows each task with its state and the reason for it', async () => {
   await hub.work('clumsy', () => {
     throw new PermanentError('dropped it');
   });
   await hub.request({ to: 'clumsy', id: 'vase' }).catch(() => {});
   await hub.publish({ to: 'absent', id: 'letter' });
   const all = await call('list_tasks');
-  expect(all).toMatch(/^letter for absent: queued, .* old, nobody works on it$/m);
+  expect(all).toMatch(/^letter for absent: queued, .* old, no workers$/m);
   expect(all).toMatch(/^vase for dead:clumsy: dead, .* old, .*dropped it$/m);
   expect(await call('list_tasks', { agent: 'clumsy' })).toMatch(/^vase .*$/);
   expect(await call('list_tasks', { agent: 'absent', state: 'dead' })).toBe('There are no such tasks.');
 });
 
-test('a model lets a task repeat, and ends it, also after the application was restarted', async () => {
+test('repeat_task schedules a task, which another server process can list and cancel', async () => {
   const done: string[] = [];
   await hub.work('herald', (task) => void done.push(task.text()));
   const task = { agent: 'herald', task: 'the news', task_id: 'news', time_zone: 'Europe/Berlin' };
   expect(await call('repeat_task', { ...task, cron: 'daily' })).toMatch(/^error: .*five fields/);
-  expect(await call('repeat_task', { ...task, cron: '* * * * * *' })).toMatch(/^Task news repeats/);
+  expect(await call('repeat_task', { ...task, cron: '* * * * * *' })).toMatch(/^Task news is scheduled/);
   await until(() => done.length > 1);
   expect(done.slice(0, 2)).toEqual(['the news', 'the news']);
   const other = await started();
@@ -123,12 +123,12 @@ test('a model lets a task repeat, and ends it, also after the application was re
 test('repeat_task accepts the same schedule twice, but not the id of an ordinary task', async () => {
   const task = { agent: 'crier', task: 'the news', cron: '0 7 1 1 *', time_zone: 'UTC' };
   await call('repeat_task', { ...task, task_id: 'yearly' });
-  expect(await call('repeat_task', { ...task, task_id: 'yearly' })).toMatch(/^Task yearly repeats/);
+  expect(await call('repeat_task', { ...task, task_id: 'yearly' })).toMatch(/^Task yearly is scheduled/);
   await hub.publish({ to: 'crier', id: 'taken' });
   expect(await call('repeat_task', { ...task, task_id: 'taken' })).toMatch(/^error: nothing was scheduled/);
 });
 
-test('a result that takes long is fetched later, as often as needed', async () => {
+test('get_result returns the result of a slow task, any number of times', async () => {
   const gate = Promise.withResolvers<string>();
   await hub.work('sleepy', (_task, context) => {
     context.progress(20, 'yawning');
@@ -144,13 +144,13 @@ test('a result that takes long is fetched later, as often as needed', async () =
   expect(await call('cancel_task', { task_id: id })).toMatch(/^error: .*already ended$/);
 });
 
-test('why an agent has failed, and that nobody is there, is said in words', async () => {
+test('ask_agent reports the error of a failed task, and a mailbox without workers', async () => {
   await hub.work('strict', () => {
     throw new PermanentError('no such file');
   });
   expect(await call('ask_agent', { agent: 'strict', task: 'read x' })).toMatch(/^error: .*no such file$/);
   const answer = await call('ask_agent', { agent: 'nobody', task: 'anything' });
-  expect(answer).toContain('Nobody works for nobody now.');
+  expect(answer).toContain('nobody has no workers.');
   const id = answer.split(' ')[1]!;
   expect(await call('cancel_task', { task_id: id })).toBe(`Task ${id} is cancelled.`);
   await until(async () => (await hub.getTask({ mailbox: 'nobody', id }))?.state === 'cancelled');
@@ -269,7 +269,7 @@ test.each([
 });
 
 test.each(['1s', '1m'])(
-  'a result that comes after the application has ended is kept for its agent (%s)',
+  'a result that arrives after the MCP client has exited is kept for its agent (--wait %s)',
   async (wait) => {
     const gate = Promise.withResolvers<string>();
     const begun = Promise.withResolvers<void>();
@@ -281,7 +281,7 @@ test.each(['1s', '1m'])(
     const asked = call('ask_agent', { agent: `thorough ${wait}`, task: 'all of it' }, {}, other);
     asked.catch(() => {});
     await begun.promise;
-    // With a short one the application ends after the call, with a long one while the call waits.
+    // With the short wait the client exits after the call; with the long one, during the call.
     if (wait === '1s') expect(await asked).toContain('not done yet');
     await other.close();
     gate.resolve('done at last');

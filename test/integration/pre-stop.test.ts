@@ -17,7 +17,7 @@ afterEach(() => {
   }
 });
 
-/** A broker that says these states one after the other, the last for ever. */
+/** A fake broker that reports these drain states in order, and then repeats the last. */
 async function broker(states: readonly string[], tls = false) {
   const asked: string[] = [];
   const answer: http.RequestListener = ({ method, url, headers }, response) => {
@@ -45,20 +45,20 @@ async function run(seconds: number, url: string, token = 'admin-token') {
   return { code, said };
 }
 
-describe('before a pod stops', () => {
-  test('its broker is told to drain, once, and it is waited until that is done', async () => {
+describe('the preStop hook', () => {
+  test('the hook starts the drain once, and polls until it has finished', async () => {
     const { asked, url } = await broker(['draining', 'draining', 'drained']);
     expect((await run(600, url)).code).toBe(0);
     expect(asked).toEqual(['POST /drain', 'GET /drain', 'GET /drain']);
   });
 
-  test('also if its certificate names something else', async () => {
+  test('the hook accepts a certificate that does not match the host', async () => {
     const { asked, url } = await broker(['drained'], true);
     expect((await run(600, url.replace('127.0.0.1', 'localhost'))).code).toBe(0);
     expect(asked).toEqual(['POST /drain']);
   });
 
-  test('but no longer than there is time', async () => {
+  test('the hook stops polling when its time is up', async () => {
     const { asked, url } = await broker(['draining']);
     expect((await run(0, url)).code).toBe(0);
     expect(asked).toEqual(['POST /drain']);
@@ -69,7 +69,7 @@ describe('before a pod stops', () => {
     expect(await run(600, url, 'admin-token\r')).toEqual({ code: 0, said: '' });
   });
 
-  test('and what is wrong is said', async () => {
+  test('the hook reports an HTTP error, and exits with 1', async () => {
     const { url } = await broker(['drained']);
     expect(await run(600, url, 'another')).toMatchObject({
       code: 1,

@@ -16,7 +16,7 @@ type Value = string | number | boolean;
 /** Sections of which this test sets only some keys, or none: they concern clients, or need servers or files. */
 type Elsewhere =
   'workers' | 'client' | 'log' | 'nats' | 'cluster' | 'tls' | 'auth' | 'jwt' | 'serviceAccounts';
-/** Every other key: a new one is an error here until it has a value. */
+/** All other keys. A new key is a type error here until it has a value. */
 type Others = {
   readonly [Section in Exclude<keyof Config, Elsewhere>]: Config[Section] extends object
     ? Readonly<Record<Exclude<keyof Config[Section], 'dir'>, Value>>
@@ -25,7 +25,7 @@ type Others = {
 
 const collector = await OtlpReceiver.start();
 
-/** Values that are not the default, and leave just enough room for the main job. */
+/** Non-default values that are just sufficient for `mainJob`. */
 const OTHERS: Others = {
   service: { name: 'one', version: '9.9.9', environment: 'production' },
   grpc: {
@@ -93,18 +93,21 @@ const OTHERS: Others = {
 
 afterAll(() => collector.close());
 
-describe('a broker does its main job with other settings', () => {
+describe('a standalone broker', () => {
   const { start } = brokers();
 
-  test.each(Object.entries(OTHERS))('of %s', async (section, values: Settings[string]) => {
-    const broker = await start({ [section]: values });
-    await mainJob(broker);
-    const { httpPort, privateHttpPort = httpPort } = broker.embedded;
-    expect((await fetch(`http://127.0.0.1:${privateHttpPort}/metrics`)).status).toBe(200);
-  });
+  test.each(Object.entries(OTHERS))(
+    'tasks are processed with non-default values in the section %s',
+    async (section, values: Settings[string]) => {
+      const broker = await start({ [section]: values });
+      await mainJob(broker);
+      const { httpPort, privateHttpPort = httpPort } = broker.embedded;
+      expect((await fetch(`http://127.0.0.1:${privateHttpPort}/metrics`)).status).toBe(200);
+    },
+  );
 });
 
-describe('brokers of a cluster do it with all of them at once', () => {
+describe('a cluster', () => {
   const { start } = clusters();
   const dir = mkdtempSync(join(tmpdir(), 'agenthub-settings-'));
   let nats: NatsServer;
@@ -118,7 +121,7 @@ describe('brokers of a cluster do it with all of them at once', () => {
     rmSync(dir, { recursive: true });
   });
 
-  test('for agents of a namespace, over TLS', async () => {
+  test('tasks are processed with all non-default values at once, in a namespace and over TLS', async () => {
     const put = (name: string, text: string): string => {
       writeFileSync(join(dir, name), text);
       return join(dir, name);

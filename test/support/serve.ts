@@ -15,7 +15,7 @@ export interface Ended {
   readonly stderr: string;
 }
 
-/** The command line in a process and an environment of its own. */
+/** Runs the CLI in a child process, with an isolated environment. */
 export class CliProcess {
   readonly ended: Promise<Ended>;
   stdout = '';
@@ -91,7 +91,7 @@ export class ServeProcess extends CliProcess {
     return new ServeProcess(...args).ready();
   }
 
-  /** Resolves when the broker serves. Rejects if it ends first. */
+  /** Resolves when the broker is ready. Rejects if it exits first. */
   async ready(): Promise<this> {
     const { grpc, http } = JSON.parse(await this.says('\n')) as { grpc: string; http: string };
     this.grpc = grpc;

@@ -40,7 +40,7 @@ export class TestTerminal implements Terminal {
   }
 }
 
-/** Keeps what is written to it. */
+/** Collects everything that is written to it. */
 class Paper extends Writable {
   text = '';
 

@@ -43,7 +43,7 @@ export class FaultProxy {
     return `127.0.0.1:${(this.server.address() as AddressInfo).port}`;
   }
 
-  /** Resets one connection; each gets its turn. */
+  /** Resets one connection, chosen round-robin. */
   break(): void {
     const pair = this.pairs[this.turn++ % Math.max(1, this.pairs.length)];
     if (pair === undefined) return;

@@ -7,7 +7,7 @@ export interface LedgerSums {
   readonly lost: number;
   /** Tasks that the broker has refused. */
   readonly refused: number;
-  /** Tasks without an answer from the broker. */
+  /** Tasks whose publish was neither acknowledged nor refused. */
   readonly undecided: number;
   /** Deliveries beyond the first of a task. */
   readonly redelivered: number;
@@ -62,7 +62,7 @@ export class Ledger {
     return this.counts.accepted;
   }
 
-  /** Number of tasks that are on their way. */
+  /** Number of tasks in flight. */
   get open(): number {
     return this.sent - this.over;
   }
@@ -84,7 +84,7 @@ export class Ledger {
     this.mark(publisher, task, REFUSED);
   }
 
-  /** Called when there was no answer, so the task may or may not have been accepted. */
+  /** Called when a publish has no response, so the task may or may not have been accepted. */
   doubt(publisher: number, task: number): void {
     this.counts.undecided++;
     this.mark(publisher, task, UNDECIDED);
@@ -115,7 +115,7 @@ export class Ledger {
     return { ...this.counts, ended: this.ended, lost };
   }
 
-  /** Adds a mark, and returns the former ones. */
+  /** Sets a mark, and returns the previous marks. */
   private mark(publisher: number, task: number, mark: number): number {
     let page = this.pages[publisher]!;
     if (task >= page.length) {

@@ -20,10 +20,10 @@ const PIPELINE = 4;
 const PACE_MS = 1;
 const RESULT_PAYLOAD = 7;
 const TASK_PAYLOAD = 14;
-/** Large, because results come in bursts and are taken at once. */
+/** Large, because results arrive in bursts and are consumed immediately. */
 const RESULT_WINDOW = 4096;
 
-/** What a {@link Load} needs. */
+/** The dependencies of a {@link Load}. */
 export interface LoadParts {
   readonly plan: BenchPlan;
   /** Prefix of the mailboxes, unique to this run. */
@@ -35,12 +35,12 @@ export interface LoadParts {
 }
 
 /**
- * Publishers and agents that keep a broker busy.
+ * Generates load with publishers and agents.
  *
- * With a rate, the load is open: tasks are due at times that don't depend on the broker, and latencies count from
- * when a task was due, so a stalled broker can't hide it
- * (https://www.scylladb.com/2021/04/22/on-coordinated-omission/). With rate 0 the load is closed: a publisher
- * continues when fewer than `unfinished` tasks are on their way, and latencies count from the publish.
+ * With a rate, the load is open-loop: tasks are due at times that don't depend on the broker, and latencies count from
+ * the due time, which avoids coordinated omission (https://www.scylladb.com/2021/04/22/on-coordinated-omission/). With
+ * rate 0 the load is closed-loop: a publisher continues when fewer than `unfinished` tasks are in flight, and latencies
+ * count from the publish.
  */
 export class Load {
   readonly ledger: Ledger;
@@ -53,7 +53,7 @@ export class Load {
   /** Number of tasks that had ended when the warm-up was over. */
   private warm = 0;
   private stopped = false;
-  /** An error that more tasks would meet as well. */
+  /** The first error that is not retryable. It stops the load. */
   private fault: HubError | undefined;
   /** Number of tasks that ended after the warm-up and before the load stopped. */
   measured = 0;
@@ -85,9 +85,9 @@ export class Load {
   }
 
   /**
-   * Publishes for the planned time, then waits for tasks that are on their way.
+   * Publishes for the planned time, then waits for the tasks in flight.
    *
-   * @throws HubError if the broker will never take such tasks, or the connection has ended for good.
+   * @throws HubError if the broker refuses the tasks permanently, or the session has closed.
    */
   async go(): Promise<void> {
     const { plan, clock } = this.parts;
@@ -193,7 +193,7 @@ export class Load {
     for (const go of room) go();
   }
 
-  /** Resolves when no tasks are on their way, or after `settleMs`. */
+  /** Resolves when no tasks are in flight, or after `settleMs`. */
   private rest(): Promise<void> {
     const { plan, clock } = this.parts;
     const giveUpAt = clock.now() + plan.settleMs;

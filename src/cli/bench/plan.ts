@@ -1,4 +1,4 @@
-/** What a benchmark does. Times are in milliseconds, sizes in bytes. */
+/** The parameters of a benchmark. Times are in milliseconds, sizes in bytes. */
 export interface BenchPlan {
   readonly publishers: number;
   /** Number of workers; each works on one mailbox. */
@@ -6,21 +6,21 @@ export interface BenchPlan {
   readonly mailboxes: number;
   /** Connections that publishers and agents share. */
   readonly sessions: number;
-  /** Tasks per second of all publishers together; 0: as many as the broker takes. */
+  /** Total tasks per second of all publishers; 0: as many as the broker accepts. */
   readonly rate: number;
   readonly warmupMs: number;
   readonly durationMs: number;
-  /** Payload sizes, which tasks take in turn. */
+  /** Payload sizes, used round-robin. */
   readonly payloadBytes: readonly number[];
-  /** Most tasks in one batch. */
+  /** Maximum number of tasks in one batch. */
   readonly batch: number;
-  /** Most unfinished tasks, if the rate is 0. */
+  /** Maximum number of unfinished tasks, if the rate is 0. */
   readonly unfinished: number;
   /** Unfinished tasks that a worker may hold; 0: adaptive. */
   readonly window: number;
   /** Tasks that are due at the same time, each for another mailbox. */
   readonly fanOut: number;
-  /** Whether tasks take all priorities in turn; otherwise all have the same. */
+  /** Whether tasks cycle through all priorities; otherwise all have the same priority. */
   readonly mixedPriorities: boolean;
   /** Interval at which a connection is broken; 0: never. */
   readonly breakMs: number;
@@ -53,9 +53,9 @@ const BASE: BenchPlan = {
 export const SCENARIOS: Readonly<Record<string, BenchPlan>> = {
   /** A steady, light load. */
   steady: BASE,
-  /** The load test of the first AgentHub. */
+  /** The load test of the Go AgentHub. */
   seed: { ...BASE, publishers: 10, rate: 1000, durationMs: 60_000 },
-  /** As many tasks as the broker takes. */
+  /** As many tasks as the broker accepts. */
   saturation: { ...BASE, rate: 0, batch: 100 },
   /** Tasks for all agents at once, in bursts. */
   bursts: { ...BASE, rate: 2000, agents: 200, mailboxes: 200, fanOut: 200, batch: 200 },

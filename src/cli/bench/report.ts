@@ -20,11 +20,11 @@ export interface BenchOutcome {
   readonly broken: number;
 }
 
-/** What went wrong with the tasks; empty if nothing did. */
+/** Describes lost, duplicated and reordered tasks; empty if there are none. */
 export function verdictOf({ lost, doubled, disordered }: LedgerSums): string {
   const faults = [
     lost > 0 ? `${count(lost)} accepted tasks lost` : '',
-    doubled > 0 ? `${count(doubled)} results doubled` : '',
+    doubled > 0 ? `${count(doubled)} results duplicated` : '',
     disordered > 0 ? `${count(disordered)} tasks out of order` : '',
   ];
   return faults.filter((fault) => fault !== '').join(', ');
@@ -45,7 +45,7 @@ export function reportView({ plan, cluster, load, timings, timeline, broken }: B
   };
 }
 
-/** The report for people. */
+/** The report as human-readable text. */
 export function reportText({ plan, cluster, load, timings, broken }: BenchOutcome, output: Output): string {
   const { bold, dim, green, red } = output.colors;
   const sums = load.ledger.sums();
@@ -59,7 +59,7 @@ export function reportText({ plan, cluster, load, timings, broken }: BenchOutcom
   const verdict = verdictOf(sums);
   return [
     `${wanted}, ${plan.publishers} publishers, ${plan.agents} agents on ${plan.mailboxes} mailboxes, ` +
-      `${plan.sessions} sessions, ${plan.fanOut > 1 ? `${plan.fanOut} tasks at a time, ` : ''}${plan.payloadBytes.map(bytes).join(', ')} payload, batches of ${plan.batch} at most; ` +
+      `${plan.sessions} sessions, ${plan.fanOut > 1 ? `${plan.fanOut} tasks at a time, ` : ''}${plan.payloadBytes.map(bytes).join(', ')} payload, batches of up to ${plan.batch}; ` +
       `log: ${cluster.log}, ${durabilityName(cluster.durability)}`,
     '',
     `${bold(`${rate(perSecond(load, timings))} tasks/s`)} ended in ${timings.seconds.toFixed(1)} s`,
@@ -78,7 +78,7 @@ export function reportText({ plan, cluster, load, timings, broken }: BenchOutcom
       .map(([name, value]) => `${dim(name)} ${count(value as number)}`)
       .join('   '),
     ...(plan.breakMs > 0 ? [`${count(broken)} connections broken on purpose`] : []),
-    verdict === '' ? green('Nothing lost, doubled or out of order.') : red(verdict),
+    verdict === '' ? green('Nothing lost, duplicated or out of order.') : red(verdict),
   ].join('\n');
 }
 

@@ -23,7 +23,7 @@ const LOOK_MS = 100;
  * Runs a benchmark, and prints a report.
  *
  * @param plot file for a chart
- * @throws BadOutcome if tasks were lost, doubled or out of order; HubError `cancelled` if it was interrupted before it
+ * @throws BadOutcome if tasks were lost, duplicated or out of order; HubError `cancelled` if it was interrupted before it
  *   had begun.
  */
 export async function runBench(
@@ -60,7 +60,7 @@ export async function runBench(
     });
     // Attaching blocks while no broker owns the mailboxes, so it must be interruptible.
     if (!signal.aborted) await Promise.race([load.attach(), interrupted]);
-    if (signal.aborted) throw new HubError('cancelled', 'interrupted before it had begun');
+    if (signal.aborted) throw new HubError('cancelled', 'interrupted before the benchmark started');
     signal.addEventListener('abort', () => load.stop());
     const healsAt = clock.now() + plan.warmupMs + plan.durationMs;
     const breakOne = (): void => {
@@ -95,7 +95,7 @@ async function watched(load: Load, plan: BenchPlan, { clock, terminal }: Cli): P
     const { accepted, ended, open } = load.ledger;
     const ms = clock.now() - begun;
     const speed = rate((ended / ms) * 1000);
-    progress.update(ms, `${count(accepted)} accepted  ${speed}/s  ${count(open)} on their way`);
+    progress.update(ms, `${count(accepted)} accepted  ${speed}/s  ${count(open)} in flight`);
     timer = clock.after(LOOK_MS, look);
   };
   let timer = clock.after(LOOK_MS, look);

@@ -1,4 +1,4 @@
-/** The payload of a benchmark task: who sent it, its number there, and when it was due. */
+/** The payload of a benchmark task: its publisher, its sequence number, and its due time. */
 export interface Stamp {
   readonly publisher: number;
   readonly number: number;

@@ -3,7 +3,7 @@ import { build } from 'hdr-histogram-js';
 import type { Chart } from './svg.ts';
 import { percentileMs } from './timings.ts';
 
-/** Figures for one second of a benchmark. Latencies are in milliseconds, from when tasks were due. */
+/** Statistics for one second of a benchmark. Latencies are in milliseconds, from the due times of the tasks. */
 export interface Second {
   /** Seconds since the start, including the warm-up. */
   readonly at: number;
@@ -15,7 +15,7 @@ export interface Second {
 
 const SECOND_MS = 1000;
 
-/** Records the figures of a benchmark for each second. */
+/** Records the throughput and latencies of a benchmark for each second. */
 export class Timeline {
   readonly seconds: Second[] = [];
   private readonly histogram: Histogram = build({ numberOfSignificantValueDigits: 2 });
@@ -36,7 +36,7 @@ export class Timeline {
     this.histogram.recordValue(Math.max(1, Math.round((now - dueMs) * 1000)));
   }
 
-  /** Call this at the end: it adds the incomplete second of a run that was shorter than one. */
+  /** Ends the recording. The incomplete last second is added only if the whole run was shorter than a second. */
   end(): void {
     if (this.seconds.length === 0 && this.ended > 0) this.turn();
   }
@@ -48,9 +48,9 @@ export class Timeline {
       points: this.seconds.map((second) => [second.at, value(second)] as const),
     });
     return [
-      { title: 'Tasks that ended', x: 's', y: 'tasks/s', series: [line('ended', ({ ended }) => ended)] },
+      { title: 'Throughput', x: 's', y: 'tasks/s', series: [line('ended', ({ ended }) => ended)] },
       {
-        title: 'From due to the end',
+        title: 'Latency from the due time',
         x: 's',
         y: 'ms',
         series: [line('p50', ({ p50 }) => p50), line('p99', ({ p99 }) => p99), line('max', ({ max }) => max)],
@@ -58,7 +58,7 @@ export class Timeline {
     ];
   }
 
-  /** Completes a second. The last one is never added, because it is incomplete. */
+  /** Completes the current second, and starts the next. */
   private turn(): void {
     const { histogram, index, ended } = this;
     const at = (percent: number): number => (ended === 0 ? 0 : percentileMs(histogram, percent));

@@ -71,7 +71,7 @@ export class Timings {
   }
 
   private record(into: Histogram, now: number, dueMs: number): void {
-    // Ignore tasks of the warm-up, which distort the figures.
+    // Ignore tasks of the warm-up, which distort the percentiles.
     if (this.begun === 0 || dueMs < this.begun) return;
     into.recordValue(Math.min(HOUR_US, Math.max(1, Math.round((now - dueMs) * 1000))));
   }
@@ -81,7 +81,7 @@ function histogram(): Histogram {
   return build({ highestTrackableValue: HOUR_US, numberOfSignificantValueDigits: 3 });
 }
 
-/** Milliseconds of a histogram of microseconds. That rounds up, but nothing took longer than what took longest. */
+/** A percentile, in milliseconds, of a histogram of microseconds. Capped at the maximum, because buckets round up. */
 export function percentileMs(recorded: Histogram, percent: number): number {
   return Math.min(recorded.getValueAtPercentile(percent), recorded.maxValue) / 1000;
 }

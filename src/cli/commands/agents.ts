@@ -12,9 +12,9 @@ import { limited, paged } from '../paged.ts';
 export function addAgents(program: Command, cli: Cli): void {
   const command = program
     .command('agents')
-    .description('List connected agents, and what they work on')
-    .argument('[prefix]', 'only names that start with this')
-    .option('--limit <number>', 'maximum number', whole(1), 100)
+    .description('List connected agents and their mailboxes')
+    .argument('[prefix]', 'only names with this prefix')
+    .option('--limit <number>', 'maximum number of rows', whole(1), 100)
     .addHelpText(
       'after',
       examples(
@@ -48,10 +48,10 @@ export function addAgents(program: Command, cli: Cli): void {
             { head: 'TYPES', value: ({ types }) => types.join(',') || 'all' },
             { head: 'SESSION', value: ({ session }) => session },
             { head: 'CLIENT', value: ({ client }) => client },
-            { head: 'PEER', value: ({ peer, connected }) => (connected ? peer : 'gone, may come back') },
+            { head: 'PEER', value: ({ peer, connected }) => (connected ? peer : 'disconnected') },
             figures('FOR', ({ attachedAt }) => span(now - Date.parse(attachedAt))),
           ],
-          `${which} works on anything or listens.`,
+          `${which} is attached to a mailbox.`,
         );
     });
 }

@@ -28,12 +28,14 @@ const SOURCES: readonly Source[] = ['token', 'jwt', 'serviceaccount', 'cert', 'l
 export function addAuthCheck(auth: Command, cli: Cli): void {
   const command = auth
     .command('check')
-    .description('Say whether a policy allows an action, and which rule decides. It needs no broker')
+    .description('Check whether a policy allows an action, and show the deciding rule. Needs no broker')
     .addArgument(withChoices(new Argument('<act>', 'the action'), GRANTS))
     .argument('<object>', 'an agent (be), a mailbox (publish, work, read, manage) or an admin verb (admin)')
-    .requiredOption('--as <principal>', 'who acts, such as token:planner or jwt:alice@example.org')
+    .requiredOption('--as <principal>', 'the principal, such as token:planner or jwt:alice@example.org')
     .addOption(
-      new Option('--group <name>', 'a group of theirs; can be repeated').argParser(several).default([]),
+      new Option('--group <name>', 'a group of the principal; can be repeated')
+        .argParser(several)
+        .default([]),
     )
     .option('--policy <file>', 'policy to test (default: auth.policyFile)')
     .option('--type <type>', 'type of the published task', '')
@@ -45,7 +47,10 @@ export function addAuthCheck(auth: Command, cli: Cli): void {
           'agenthub auth check --as token:planner publish worker-1',
           'may the planner send tasks to worker-1?',
         ],
-        ['agenthub auth check --policy new.yaml --as loopback admin drain', 'what another file would allow'],
+        [
+          'agenthub auth check --policy new.yaml --as loopback admin drain',
+          'test a policy before deploying it',
+        ],
       ),
     )
     .action((does: Grant, to: string, flags: Flags) => {

@@ -19,7 +19,7 @@ export function addAuthHash(auth: Command, cli: Cli): void {
     .action(async () => {
       const token = tokenKind.parse(decoded(await buffer(cli.terminal.stdin)));
       if (token === undefined) {
-        throw new HubError('invalid', `this is not a token; ${advice(tokenKind)}`, { field: 'token' });
+        throw new HubError('invalid', `invalid token; ${advice(tokenKind)}`, { field: 'token' });
       }
       const hash = hashedToken(token);
       cli.output(command).item({ hash }, { hash });

@@ -12,8 +12,8 @@ export function addAuthToken(auth: Command, cli: Cli): void {
   const command = auth
     .command('token')
     .description('Create a token for an agent, and the line with its hash for auth.tokensFile')
-    .argument('<name>', 'name of its owner in rules and logs, as token:<name>')
-    .argument('[groups...]', 'groups of its owner, which rules can name')
+    .argument('<name>', 'name of the principal in rules and logs, as token:<name>')
+    .argument('[groups...]', 'groups of the principal, for use in rules')
     .addHelpText(
       'after',
       examples(['agenthub auth token planner planners', 'a token for the planner, in the group planners']),

@@ -35,25 +35,26 @@ export function addBench(program: Command, cli: Cli): void {
     .command('bench')
     .summary('Measure a broker under load')
     .description(
-      'Measure a broker under load: the time from publish to ack, delivery and result, and whether tasks were lost, duplicated or out of order (exit code 3). With --rate, times count from when a task was due, even if it could not be sent then. All publishers and agents run in this process, on one core: when that is full, it measures itself.',
+      'Measure a broker under load: the time from publish to ack, delivery and result, and whether tasks were lost, duplicated or out of order (exit code 3). With --rate, latencies count from when a task was due, even if it was sent later. All publishers and agents run in this process, on one core; if that core is saturated, the benchmark is the bottleneck.',
     )
     .addOption(
-      withChoices(new Option('--scenario <name>', 'settings to start from'), Object.keys(SCENARIOS)).default(
-        'steady',
-      ),
+      withChoices(
+        new Option('--scenario <name>', 'preset that the other options override'),
+        Object.keys(SCENARIOS),
+      ).default('steady'),
     )
     .option('--publishers <number>', 'publishers', whole(1, 100_000))
     .option('--agents <number>', 'workers', whole(1, 1_000_000))
     .option('--mailboxes <number>', 'mailboxes; at most one for each agent', whole(1, 1_000_000))
     .option('--sessions <number>', 'connections, shared by publishers and agents', whole(1, 10_000))
-    .option('--rate <number>', 'tasks a second, from all publishers together', whole(1, 100_000_000))
+    .option('--rate <number>', 'total tasks per second', whole(1, 100_000_000))
     .addOption(new Option('--saturate', 'send as many tasks as the broker accepts').conflicts('rate'))
     .option('--unfinished <number>', 'unfinished tasks at a time; with --saturate', whole(1, 100_000_000))
     .addOption(durationOption('--duration', 'time to measure'))
-    .addOption(durationOption('--warmup', 'time under load before that'))
+    .addOption(durationOption('--warmup', 'time under load before measuring'))
     .option(
       '--payload <sizes>',
-      `payload size, at least ${STAMP_BYTES} bytes; several, with commas, are used in turn`,
+      `payload size, at least ${STAMP_BYTES} bytes; several comma-separated sizes are used in turn`,
       sizes,
     )
     .option('--batch <number>', 'tasks in a batch', whole(1, 10_000))
@@ -67,13 +68,10 @@ export function addBench(program: Command, cli: Cli): void {
       'after',
       examples(
         ['agenthub bench', '1,000 tasks a second for 10 s'],
-        [
-          'agenthub bench --scenario seed',
-          'the load test of the first AgentHub: 10 publishers, 1,000/s, 60 s',
-        ],
+        ['agenthub bench --scenario seed', 'the load test of the Go AgentHub: 10 publishers, 1,000/s, 60 s'],
         ['agenthub bench --scenario saturation -o json', 'the highest throughput, as JSON'],
         ['agenthub bench --kill-connection-every 1s --plot bench.svg', 'broken connections, and a chart'],
-        ['agenthub bench --rate 50000 --batch 100 --agents 1000 --mailboxes 1000', 'a load of your own'],
+        ['agenthub bench --rate 50000 --batch 100 --agents 1000 --mailboxes 1000', 'a custom load'],
       ),
     )
     .action(async (flags: Flags) => {
@@ -83,7 +81,7 @@ export function addBench(program: Command, cli: Cli): void {
       if (plan.fanOut > plan.mailboxes)
         throw new HubError(
           'invalid',
-          `--fan-out ${plan.fanOut} needs as many mailboxes, and there are ${plan.mailboxes}: set --mailboxes and --agents`,
+          `--fan-out ${plan.fanOut} needs as many mailboxes, but there are ${plan.mailboxes}: set --mailboxes and --agents`,
           { field: '--fan-out' },
         );
       if (flags.plot !== undefined) checkWritable(flags.plot);

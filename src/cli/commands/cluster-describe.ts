@@ -27,11 +27,11 @@ export function addClusterDescribe(cluster: Command, cli: Cli): void {
       const cutOff = brokers.some((one) => one.id === cluster.broker && one.cutOff);
       const stalled = brokers.reduce((sum, { stalledShards = 0 }) => sum + stalledShards, 0);
       const nats = cutOff
-        ? 'not reached by the broker that was asked: no task is accepted'
+        ? 'unreachable from the queried broker: no tasks are accepted'
         : stalled > 0
-          ? `does not answer for ${stalled} of ${shards} shards: no task is accepted there`
+          ? `not responding for ${stalled} of ${shards} shards: they accept no tasks`
           : '';
-      output.item({}, { log, durability, shards, asked: cluster.broker, nats });
+      output.item({}, { log, durability, shards, 'queried broker': cluster.broker, nats });
       output.say('');
       output.list(brokers, brokerColumns(now), 'No brokers.');
     });
@@ -67,7 +67,7 @@ export function brokerColumns(now: number): readonly Column<BrokerRow>[] {
     {
       head: 'STATE',
       value: ({ cutOff, draining, stalledShards }) =>
-        cutOff ? 'cut off' : stalledShards ? 'no log' : draining ? 'draining' : 'serving',
+        cutOff ? 'cut off' : stalledShards ? 'log stalled' : draining ? 'draining' : 'serving',
     },
     figures(
       'UP',

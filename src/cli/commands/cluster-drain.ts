@@ -15,18 +15,18 @@ interface Flags {
   readonly wait?: number;
 }
 
-/** How often to ask whether the drain has ended, in milliseconds. */
+/** Interval at which the drain status is polled, in milliseconds. */
 const ASK_MS = 250;
 
 /** `agenthub cluster drain` */
 export function addClusterDrain(cluster: Command, cli: Cli): void {
   const command = cluster
     .command('drain')
-    .description('Drain a broker: it accepts nothing new, and its shards and sessions move to others')
+    .description('Drain a broker: it accepts nothing new, and its shards and sessions move to other brokers')
     .option('--status', 'only show the progress')
     .addOption(new Option('--cancel', 'stop draining, and serve again').conflicts('status'))
     .addOption(
-      durationOption('--wait', 'wait until it is empty; an error if that takes longer').conflicts([
+      durationOption('--wait', 'wait for the drain to finish; fail if it takes longer').conflicts([
         'status',
         'cancel',
       ]),
@@ -65,13 +65,13 @@ export function addClusterDrain(cluster: Command, cli: Cli): void {
       if (waitMs === 0 || finished) return;
       if (answer.finished) {
         throw new BadOutcome(
-          `there is no other broker to take over the tasks that are left (${count(tasksLeft)}); they continue when this one starts ` +
+          `there is no other broker to take over the tasks that are left (${count(tasksLeft)}); they resume when this broker starts ` +
             'again, unless they are in memory only',
         );
       }
       throw new HubError(
         'deadline',
-        `not drained within ${span(waitMs)}; it continues, and agenthub cluster drain --status shows the progress`,
+        `not drained within ${span(waitMs)}; the drain continues, and agenthub cluster drain --status shows the progress`,
       );
     });
 }

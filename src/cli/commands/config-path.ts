@@ -18,6 +18,9 @@ export function addConfigPath(config: Command, cli: Cli): void {
       const path = file === undefined || file === '' ? undefined : resolve(file);
       const output = cli.output(command);
       if (output.json) output.document({ path: path ?? null });
-      else output.say(printable(path ?? `No file is read; name one with --config or ${FILE_ENV}.`));
+      else
+        output.say(
+          printable(path ?? `No configuration file is set; specify one with --config or ${FILE_ENV}.`),
+        );
     });
 }

@@ -7,9 +7,7 @@ import { addConfigFlags, examples } from '../options.ts';
 export function addConfigShow(config: Command, cli: Cli): void {
   const command = config
     .command('show')
-    .description(
-      'Show every key, its value, and where that comes from. Secrets are hidden. Takes the flags of serve',
-    )
+    .description('Show every key with its value and source. Secrets are hidden. Accepts the flags of serve')
     .option('--set', 'only keys that differ from their defaults')
     .addHelpText(
       'after',

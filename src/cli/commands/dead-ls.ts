@@ -12,7 +12,7 @@ export function addDeadLs(dead: Command, cli: Cli): void {
     .command('ls')
     .description('List dead letters, with their reasons')
     .argument('[mailbox]', 'only tasks sent to this mailbox')
-    .option('--limit <number>', 'maximum number', whole(1), 100)
+    .option('--limit <number>', 'maximum number of rows', whole(1), 100)
     .addHelpText(
       'after',
       examples(

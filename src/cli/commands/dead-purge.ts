@@ -8,7 +8,7 @@ import { purge, sweeps } from '../sweep.ts';
 export function addDeadPurge(dead: Command, cli: Cli): void {
   const command = dead
     .command('purge')
-    .description('Delete dead letters for good')
+    .description('Delete dead letters permanently')
     .addHelpText(
       'after',
       examples(

@@ -9,7 +9,7 @@ import { addDeadShow } from './dead-show.ts';
 export function addDead(program: Command, cli: Cli): void {
   const dead = program
     .command('dead')
-    .description('Show, replay or delete dead letters: tasks that the broker gave up on');
+    .description('Show, replay or delete dead letters: failed tasks that are not retried');
   addDeadLs(dead, cli);
   addDeadShow(dead, cli);
   addDeadReplay(dead, cli);

@@ -34,8 +34,13 @@ export function addMailboxes(program: Command, cli: Cli): void {
   const command = program
     .command('mailboxes')
     .description('List mailboxes that hold tasks, or have workers or listeners, the fullest first')
-    .argument('[prefix]', 'only names that start with this')
-    .option('--limit <number>', 'maximum number; from 1000 on, sorted by name', whole(1), 100)
+    .argument('[prefix]', 'only names with this prefix')
+    .option(
+      '--limit <number>',
+      'maximum number of rows; with 1000 or more, they are sorted by name',
+      whole(1),
+      100,
+    )
     .addHelpText(
       'after',
       examples(
@@ -49,7 +54,7 @@ export function addMailboxes(program: Command, cli: Cli): void {
       const all = mailboxesOf(cli, broker, prefix ?? '', limit);
       const mailboxes = (await limited(cli, command, all)).map(viewOf);
       const which = prefix === undefined ? 'No mailbox' : `No mailbox whose id starts with ${prefix}`;
-      const none = `${which} holds anything or has anybody attached.`;
+      const none = `${which} has tasks, workers or listeners.`;
       cli.output(command).list(mailboxes, MAILBOX_COLUMNS, none);
     });
 }
@@ -67,7 +72,7 @@ export async function fullestMailboxes(cli: Cli, broker: Caller, limit: number):
 /** The mailboxes with a prefix, in pages that suit the limit. */
 function mailboxesOf(cli: Cli, broker: Caller, prefix: string, limit: number): AsyncIterable<MailboxView> {
   return paged(async (pageToken) => {
-    // From page to page, the order must not change with the load.
+    // Sort by name if there are several pages, because the order by size changes between pages.
     const request = { prefix, pageSize: Math.min(limit + 1, 1000), pageToken, fullestFirst: limit < 1000 };
     const { mailboxes, nextPageToken, missingPools } = await broker.call(Admin.method.listMailboxes, request);
     cli.miss(missingPools);
@@ -83,7 +88,7 @@ function viewOf(view: MailboxView) {
   return {
     mailbox,
     shard,
-    // The broker includes the others that are not held by a worker.
+    // The broker's count includes delayed tasks and dead letters.
     queued: held - Number(view.delayed) - dead,
     delayed: Number(view.delayed),
     running: Number(view.running),

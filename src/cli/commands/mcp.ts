@@ -41,7 +41,7 @@ async function serve(cli: Cli, command: Command, { agent, wait: waitMs }: Flags)
   interruption.signal.addEventListener('abort', () => end());
   terminal.stdin.once('close', end).once('end', end);
   await using connection = new LazyConnection(() => cli.connect(command, agent));
-  // A wrong option or token ends the server. A broker that is down may be up by the first tool call.
+  // An invalid option or token ends the server. A broker that is down may be up by the first tool call.
   connection.get().catch((error: unknown) => {
     if (retryable(error)) warn(terminal.stderr, `${messageOf(error)}. Each tool call tries again`);
     else fail(error);

@@ -14,7 +14,7 @@ export function addPlacementCheck(placement: Command, cli: Cli): void {
       'after',
       examples(
         ['agenthub placement check planner@eu-west', 'its pool, shard and broker'],
-        ['agenthub placement check type:ocr', 'for a capability; all parts, if a rule splits it'],
+        ['agenthub placement check type:ocr', 'for a capability; all partitions, if a rule splits it'],
       ),
     )
     .action(async (mailbox: string) => {

@@ -14,7 +14,7 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
   const command = placement
     .command('set')
     .description(
-      'Replace the placement rules with those of a file (JSON or YAML). Tasks move to their new place while everything keeps running',
+      'Replace the placement rules with those of a file (JSON or YAML). Tasks migrate to their new shards without downtime',
     )
     .argument(
       '<file>',
@@ -26,7 +26,7 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
         ['agenthub placement set rules.yaml', 'use the rules in this file'],
         [
           "printf 'rules: [{pool: eu-west, region: eu-west}]' > rules.yaml",
-          'an example: agents such as `planner@eu-west` live in the pool eu-west',
+          'an example: agents such as `planner@eu-west` are placed in the pool eu-west',
         ],
       ),
     )
@@ -47,7 +47,7 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
 function read(file: string): { version?: unknown } {
   const document = documentIn(readText(file, file), file);
   if (typeof document !== 'object' || document === null || Array.isArray(document)) {
-    throw new HubError('invalid', `${file}: must have the member rules`, { field: 'file' });
+    throw new HubError('invalid', `${file}: must be an object with the key "rules"`, { field: 'file' });
   }
   const { pools: _, ...rules } = document as { version?: unknown; pools?: unknown };
   return rules;

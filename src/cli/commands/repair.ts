@@ -7,12 +7,12 @@ import { examples } from '../options.ts';
 export function addRepair(program: Command, cli: Cli): void {
   const command = program
     .command('repair')
-    .summary('Copy what is left of a damaged data folder to a new one')
+    .summary('Recover the readable records of a damaged data folder')
     .description(
-      'Copy what can be read of the damaged data folder of a stopped broker to a new one, on which a broker can start. The damaged one stays as it is. A lost record held tasks that were published at the same moment, or told what had become of some, which may now be delivered again.',
+      'Copy the readable records in the damaged data folder of a stopped broker to a new folder, on which a broker can start. The damaged folder is not changed. A lost record held either tasks that were published together, which are lost, or state changes of tasks, which may be delivered again.',
     )
     .argument('<folder>', 'the damaged folder')
-    .argument('<new-folder>', 'where to copy it to')
+    .argument('<new-folder>', 'the destination folder')
     .addHelpText(
       'after',
       examples([

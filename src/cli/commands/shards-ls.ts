@@ -39,10 +39,10 @@ export const SHARD_COLUMNS: readonly Column<ShardRow>[] = [
   figures('OUTBOX', ({ outbox }) => count(outbox)),
 ];
 
-/** Who serves the shard, whether its log answers, who is next, and whether it is pinned. */
+/** The shard's owner, whether its log is stalled, its next owner, and whether it is pinned. */
 function ownerText({ owner, assigned, pinned, stalled }: ShardRow): string {
-  const now = `${owner || 'nobody'}${stalled ? ' (its log does not answer)' : ''}`;
-  const next = owner === assigned || assigned === '' ? now : `${now}, soon ${assigned}`;
+  const now = `${owner || 'none'}${stalled ? ' (log stalled)' : ''}`;
+  const next = owner === assigned || assigned === '' ? now : `${now}, moving to ${assigned}`;
   if (pinned === '') return next;
   return pinned === (assigned || owner) ? `${next} (pinned)` : `${next} (pinned to ${pinned})`;
 }

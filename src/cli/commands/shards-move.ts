@@ -8,15 +8,15 @@ import { examples, whole } from '../options.ts';
 export function addShardsMove(shards: Command, cli: Cli): void {
   const command = shards
     .command('move')
-    .description('Move a shard to another broker, which keeps it until `agenthub shards unpin`')
-    .addArgument(new Argument('<shard>', 'its number').argParser(whole(0)))
-    .argument('<broker>', 'id of the broker, or its beginning')
+    .description('Move a shard to another broker, and pin it there until `agenthub shards unpin`')
+    .addArgument(new Argument('<shard>', 'number of the shard').argParser(whole(0)))
+    .argument('<broker>', 'id of the broker, or a prefix of it')
     .addHelpText(
       'after',
       examples(
         ['agenthub shards move 3 broker-1', 'move shard 3 to broker-1'],
         ['agenthub shards', 'see whether it has moved'],
-        ['agenthub shards unpin 3', 'let the cluster decide again'],
+        ['agenthub shards unpin 3', 'return to automatic assignment'],
       ),
     )
     .action(async (shard: number, name: string) => {

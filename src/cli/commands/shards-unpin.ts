@@ -8,12 +8,12 @@ import { examples, whole } from '../options.ts';
 export function addShardsUnpin(shards: Command, cli: Cli): void {
   const command = shards
     .command('unpin')
-    .description('Let the cluster decide again where a shard lives that was moved by hand')
-    .addArgument(new Argument('<shard>', 'its number').argParser(whole(0)))
+    .description('Return a manually moved shard to automatic assignment')
+    .addArgument(new Argument('<shard>', 'number of the shard').argParser(whole(0)))
     .addHelpText('after', examples(['agenthub shards unpin 3', 'undo `agenthub shards move 3 …`']))
     .action(async (shard: number) => {
       using caller = cli.caller(command);
       const { broker } = await caller.call(Admin.method.unpinShard, { shard });
-      cli.output(command).item({ shard, broker }, { shard, 'was kept at': broker || 'no broker' });
+      cli.output(command).item({ shard, broker }, { shard, 'was pinned to': broker || 'no broker' });
     });
 }

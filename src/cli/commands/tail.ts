@@ -18,16 +18,16 @@ const SHOWN = 100;
 export function addTail(program: Command, cli: Cli): void {
   const command = program
     .command('tail')
-    .summary('Watch the tasks of mailboxes come, run and end')
+    .summary('Stream the task events of mailboxes')
     .description(
-      'Print a line when a task arrives in a mailbox, when a worker gets it, and when it ends or an attempt fails, until Ctrl-C. The tasks wait for workers as if nobody watched. If there is too much to see, a warning says that some is missing.',
+      'Print a line when a task arrives in a mailbox, when a worker gets it, and when it ends or an attempt fails, until Ctrl-C. Watching does not affect delivery. If events arrive too fast, some are dropped with a warning.',
     )
     .argument('<mailbox...>', 'agents, or type:<capability>')
     .option('--type <type...>', 'only tasks of these types')
     .addHelpText(
       'after',
       examples(
-        ['agenthub tail planner type:summarize', 'what the planner and the summarizers get and do'],
+        ['agenthub tail planner type:summarize', 'events of the planner and the summarizers'],
         ['agenthub tail planner -o json', 'a line of JSON for each event, with whole payloads'],
       ),
     )
@@ -38,10 +38,10 @@ export function addTail(program: Command, cli: Cli): void {
       await using hub = await cli.connect(command);
       const show = (event: TaskEvent): void => output.event(eventView(event), lineOf(event));
       const watching = Promise.all(mailboxes.map((mailbox) => hub.watch(mailbox, show, { types })));
-      // Interrupted while no broker serves one of them.
+      // Watching blocks while no broker owns one of the mailboxes, so it must be interruptible.
       const watchers = await Promise.race([watching, ended]);
       if (watchers === undefined) return;
-      if (!output.json) note(cli.terminal.stderr, `Watching ${mailboxes.join(', ')}  (Ctrl-C ends it)`);
+      if (!output.json) note(cli.terminal.stderr, `Watching ${mailboxes.join(', ')}  (Ctrl-C to stop)`);
       await Promise.race([ended, ...watchers.map(({ closed }) => closed)]);
     });
 }

@@ -10,7 +10,7 @@ import { noTask } from '../tasks.ts';
 export function addTaskCancel(task: Command, cli: Cli): void {
   const command = task
     .command('cancel')
-    .description('Cancel a task. A worker that has it is told to stop')
+    .description('Cancel a task. If it is running, its worker is told to stop')
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
     .option('--reason <text>', 'reason given to the requester', 'cancelled from the command line')
@@ -18,7 +18,7 @@ export function addTaskCancel(task: Command, cli: Cli): void {
       'after',
       examples([
         'agenthub task cancel order-17 --mailbox planner',
-        'exit code 4 if it is unknown, 5 if it was already done',
+        'exit code 4 if it is unknown, 5 if it has already ended',
       ]),
     )
     .action(async (id: string, { mailbox = '', reason }: { mailbox?: string; reason: string }) => {

@@ -27,23 +27,23 @@ export function addTaskList(task: Command, cli: Cli): void {
       withChoices(
         new Option(
           '--state <state...>',
-          'only tasks in these states; of those that have succeeded or were cancelled, only the ones with kept results',
+          'only tasks in these states; succeeded and cancelled tasks are listed only if their results are kept',
         ),
         ['queued', 'delayed', 'running', 'dead', 'succeeded', 'cancelled'],
       ),
     )
     .option('--type <type>', 'only tasks of this type')
     .option('--requester <agent>', 'only tasks of this requester')
-    .option('--limit <number>', 'maximum number', whole(1), 100)
+    .option('--limit <number>', 'maximum number of rows', whole(1), 100)
     .addHelpText(
       'after',
       examples(
         ['agenthub task list', 'the first 100'],
-        ['agenthub task list --state running', 'who works on what, and since when'],
+        ['agenthub task list --state running', 'running tasks, with their workers and durations'],
         ['agenthub task list planner --limit 10000 -o json', 'as JSON'],
         [
           'agenthub task list --state succeeded --requester job-9',
-          'what a plan has done, if it keeps its results',
+          'completed tasks of one requester, if their results are kept',
         ],
       ),
     )

@@ -55,11 +55,11 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     .description('Publish a task. Exit code 0 means that the broker has stored it')
     .argument(
       '<mailbox>',
-      'an agent, type:<capability> for any agent that has it, or * for every agent that works on its own mailbox now',
+      'an agent, type:<capability> for any agent that has it, or * to broadcast to every agent that is working on its own mailbox',
     )
     .argument(
       '[payload]',
-      'payload of the task; - reads standard input (default: the file that standard input is, if any)',
+      'payload of the task; - reads standard input (default: standard input, if it is redirected from a file)',
     )
     .option('--file <path>', 'read the payload from a file')
     .option(
@@ -69,12 +69,12 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     .option('--type <type>', 'type of the task (default: its capability)')
     .option(
       '--id <id>',
-      'id of the task; publishing it again has no effect, and the output says that it is a duplicate (default: a new one)',
+      'id of the task, and its idempotency key: publishing it again has no effect, and is reported as a duplicate (default: generated)',
     )
-    .option('--requester <agent>', 'keep the result for this agent')
+    .option('--requester <agent>', 'agent that receives the result')
     .option(
       '--keep-result',
-      'keep it after that, too: with the same --id and --wait, the same command prints it again, and neither Ctrl-C nor --timeout cancels the task',
+      'keep the result after it is delivered: repeating the command with the same --id and --wait prints it again, and neither Ctrl-C nor --timeout cancels the task',
     )
     .addOption(
       withChoices(
@@ -82,18 +82,18 @@ export function addTaskPublish(task: Command, cli: Cli): void {
         PRIORITIES,
       ),
     )
-    .addOption(durationOption('--deadline', 'give up on the task if nobody works on it by then'))
+    .addOption(durationOption('--deadline', 'expire the task if no worker is running it by then'))
     .addOption(durationOption('--delay', 'wait this long before delivering the task'))
     .option(
       '--repeat <cron>',
-      'do it again and again, at the times of this cron expression, until agenthub task cancel <id>',
+      'run the task on the schedule of this cron expression, until agenthub task cancel <id>',
     )
     .option(
       '--time-zone <zone>',
-      'with --repeat: where these times are, such as Europe/Berlin (default: UTC)',
+      'with --repeat: time zone of the schedule, such as Europe/Berlin (default: UTC)',
     )
     .option('--max-attempts <number>', 'attempts before it becomes a dead letter', whole(1, 255))
-    .addOption(durationOption('--backoff', 'pause before the second attempt; it doubles'))
+    .addOption(durationOption('--backoff', 'delay before the second attempt; doubles with each attempt'))
     .addOption(durationOption('--max-run', 'time limit for an attempt'))
     .option(
       '--content-type <type>',
@@ -131,7 +131,7 @@ export function addTaskPublish(task: Command, cli: Cli): void {
         ],
         [
           'agenthub task publish type:ocr --file 7.png --id page-7 --keep-result --wait',
-          'a step of a script that can be run again: what is done is not done twice',
+          'an idempotent step of a script: running it again does not repeat the work',
         ],
       ),
     )
@@ -151,7 +151,7 @@ async function publish(
     if (payload !== undefined || flags.file !== undefined || flags.wait || flags.id !== undefined) {
       throw wrong(
         '--lines',
-        'takes its payloads from standard input, and goes with no payload, --file, --id or --wait',
+        "reads its payloads from standard input, and can't be combined with a payload, --file, --id or --wait",
       );
     }
     await using hub = await cli.connect(command, flags.requester);
@@ -160,9 +160,9 @@ async function publish(
   }
   const content = await payloadOf(cli, payload, flags);
   const task = taskOf(mailbox, content, flags);
-  if (flags.timeout !== undefined && !flags.wait) throw wrong('--timeout', 'goes with --wait');
+  if (flags.timeout !== undefined && !flags.wait) throw wrong('--timeout', 'requires --wait');
   if (flags.timeZone !== undefined && flags.repeat === undefined)
-    throw wrong('--time-zone', 'goes with --repeat');
+    throw wrong('--time-zone', 'requires --repeat');
   const output = cli.output(command);
   await using hub = await cli.connect(command, flags.requester);
   // Awaited, because the connection closes when this function returns.
@@ -171,10 +171,10 @@ async function publish(
   // Left out for a generated id, which is never a duplicate.
   const duplicate = task.id ? (handle.duplicate ?? 'unknown') : undefined;
   output.item({ ...handle, duplicate }, { ...handle, duplicate: duplicateText(duplicate) });
-  // Only for people: they may have mistyped, and can wait for the check.
+  // Only on a terminal: a user may have mistyped the mailbox, and can wait for the extra calls.
   const { stderr } = cli.terminal;
   const meant = stderr.isTTY ? await suggestMailbox(hub, mailbox) : '';
-  if (meant !== '') note(stderr, `Nobody works on ${mailbox}. ${meant}`);
+  if (meant !== '') note(stderr, `${mailbox} has no workers. ${meant}`);
 }
 
 /** Publishes a task and prints its result, or that of the earlier task with the same id. */
@@ -204,7 +204,7 @@ async function publishAndWait(
   try {
     print(await hub.request(named, { durability, timeoutMs, signal: interruption.signal, onProgress }));
   } catch (error) {
-    // What the worker has sent with its error.
+    // Print the payload that the worker has attached to its error.
     if (error instanceof TaskFailedError && error.result.payload.length > 0) print(error.result);
     throw error;
   }
@@ -228,7 +228,7 @@ function duplicateText(duplicate: boolean | 'unknown' | undefined): string | und
   return duplicate === 'unknown' ? 'unknown: if the id was already in use, this task was dropped' : undefined;
 }
 
-/** Publishes the lines of standard input. Waits while the broker has no room. */
+/** Publishes the lines of standard input. Waits while the broker is full. */
 async function publishInput(
   cli: Cli,
   command: Command,
@@ -282,7 +282,8 @@ async function payloadOf(
   argument: string | undefined,
   { file, contentType }: Flags,
 ): Promise<string | Uint8Array> {
-  if (file !== undefined && argument !== undefined) throw wrong('--file', 'goes with no other payload');
+  if (file !== undefined && argument !== undefined)
+    throw wrong('--file', "can't be combined with another payload");
   const { stdin, stderr } = terminal;
   if (argument !== undefined && argument !== '-') {
     // Node has already replaced the invalid bytes of an argument.
@@ -295,11 +296,11 @@ async function payloadOf(
   }
   if (file === undefined && argument === undefined) {
     if (stdin.isTTY) return '';
-    // A file, or /dev/null, has an end. A pipe need not: programs leave it open, and some shells read their script there.
+    // Files and /dev/null reach EOF. A pipe may not: programs leave it open, and some shells read their script from it.
     if (!(stdin instanceof ReadStream)) {
       throw new HubError(
         'invalid',
-        "there is no payload: say - to read it from the pipe on standard input, or '' for none",
+        "there is no payload: pass - to read it from the pipe on standard input, or '' for none",
         { field: 'payload' },
       );
     }

@@ -17,27 +17,27 @@ interface Flags {
   readonly wait: number;
 }
 
-/** Most results that are searched for a particular one. */
+/** Maximum number of results that are searched for a given id. */
 const WINDOW = 4096;
 
 /** `agenthub task result` */
 export function addTaskResult(task: Command, cli: Cli): void {
   const command = task
     .command('result')
-    .summary('Take the results that wait for an agent')
+    .summary('Consume the results that wait for an agent')
     .description(
-      'Print the results that wait for an agent, and remove them from the broker. Results go first to the session that published the task; these are the others.',
+      'Print the results that wait for an agent, and remove them from the broker. A result goes to the session that published the task if possible; only other results wait.',
     )
     .argument('<requester>', 'agent that the results are for')
-    .argument('[id]', 'take only the result of this task')
+    .argument('[id]', 'consume only the result of this task')
     .option('--follow', 'keep waiting for further results')
-    .option('--limit <number>', 'maximum number', whole(1))
-    .addOption(durationOption('--wait', 'stop when there was no result for this long', '1s'))
+    .option('--limit <number>', 'maximum number of results', whole(1))
+    .addOption(durationOption('--wait', 'stop after this long without a result', '1s'))
     .addHelpText(
       'after',
       examples(
         ['agenthub task result alice', 'all results for alice'],
-        ['agenthub task result alice order-17 --wait 1m', 'one result; exit code 4 if it does not come'],
+        ['agenthub task result alice order-17 --wait 1m', 'one result; exit code 4 if it does not arrive'],
         ['agenthub task result alice --follow -o json', 'a line of JSON for each result, until Ctrl-C'],
       ),
     )
@@ -79,7 +79,7 @@ async function takeResults(
     },
     { window: WINDOW },
   );
-  // No broker may serve the mailbox for now.
+  // Attaching blocks while no broker owns the mailbox, so it must be interruptible.
   const worker = await Promise.race([attached, ended]);
   timer.cancel();
   timer = doze();
@@ -87,9 +87,12 @@ async function takeResults(
   timer.cancel();
   if (taken > 0 || interruption.signal.aborted) return;
   if (id !== undefined) {
-    throw new HubError('not_found', `no result of task ${id} has come for ${requester} within ${span(wait)}`);
+    throw new HubError(
+      'not_found',
+      `no result of task ${id} has arrived for ${requester} within ${span(wait)}`,
+    );
   }
-  if (!output.json) output.say(printable(`No results wait for ${requester}.`));
+  if (!output.json) output.say(printable(`No results are waiting for ${requester}.`));
 }
 
 function resultOf({ frame, start, end }: Delivery): TaskResult {

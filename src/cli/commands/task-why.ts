@@ -16,7 +16,7 @@ import { taskFacts, taskView } from '../views.ts';
 export function addTaskWhy(task: Command, cli: Cli): void {
   const command = task
     .command('why')
-    .description('Say where a task is and what it waits for, or how it ended')
+    .description('Explain what a task is waiting for, or how it ended')
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
     .addHelpText(
@@ -58,14 +58,14 @@ function waitFacts(info: TaskInfo, wait: TaskWait | undefined): Record<string, s
   const held = wait.heldSinceMs > 0n;
   return {
     shard: `${info.shard} at ${wait.broker}`,
-    'before it': held ? undefined : aheadText(wait),
-    workers: held ? undefined : `${wait.workers}, of which ${wait.willing} take its type`,
+    'tasks ahead': held ? undefined : aheadText(wait),
+    workers: held ? undefined : `${wait.workers}, of which ${wait.willing} accept its type`,
     credit: held ? undefined : count(wait.credit),
     'last error': wait.error || undefined,
   };
 }
 
-/** A broker does not count further than that. */
+/** The broker stops counting the tasks ahead at this number. */
 const MOST_AHEAD = 100_000;
 
 function aheadText({ ahead }: TaskWait): string {
@@ -76,23 +76,23 @@ function aheadText({ ahead }: TaskWait): string {
 export function sentenceOf(info: TaskInfo, wait: TaskWait | undefined, now: number): string {
   const { state, type } = info;
   if (wait === undefined) return endOf(info, now);
-  // Older brokers don't report it.
+  // Older brokers don't report `wait.mailbox`.
   const mailbox = wait.mailbox || info.mailbox;
   const turn = wait.ahead === 0 ? 'it is next' : `tasks ahead of it: ${aheadText(wait)}`;
   const until = span(Number(wait.untilMs) - now);
   switch (wait.cause) {
     case WaitCause.TURN:
-      return `it waits for its turn in ${mailbox}; ${turn}`;
+      return `it is queued in ${mailbox}; ${turn}`;
     case WaitCause.DELAY:
       return info.repeat
         ? `it repeats; the next run is in ${until}`
         : `its publisher has delayed it; it is delivered in ${until}`;
     case WaitCause.BACKOFF:
       return info.attempts === 0
-        ? `its worker has given it back for later; it is delivered again in ${until}`
+        ? `its worker has postponed it; it is delivered again in ${until}`
         : `attempt ${info.attempts} of ${info.maxAttempts} has failed; the next one starts in ${until}`;
     case WaitCause.NO_WORKER:
-      return `nobody works on ${mailbox}: start a worker for it; agenthub agents lists who is connected`;
+      return `${mailbox} has no workers: start one; agenthub agents lists the connected agents`;
     case WaitCause.TYPE:
       return `none of the ${count(wait.workers)} workers of ${mailbox} accepts tasks ${type === '' ? 'without a type' : `of type ${type}`}: start one that does`;
     case WaitCause.THROTTLE: {
@@ -102,19 +102,19 @@ export function sentenceOf(info: TaskInfo, wait: TaskWait | undefined, now: numb
     case WaitCause.CREDIT:
       return `all workers that accept it are busy (${count(wait.willing)}); ${turn}. More workers would help`;
     case WaitCause.SUSPECT:
-      return 'two workers have died while they had it, so it may be to blame; it waits for a worker that has not just got another such task';
+      return 'two workers have crashed while running it, so it may be a poison message; it waits for a worker that has not just received another suspect task';
     case WaitCause.WORK: {
-      const held = `${info.executor || 'a worker'} has had it for ${span(now - Number(wait.heldSinceMs))} (session ${info.sessionId}, attempt ${info.attempts + 1} of ${info.maxAttempts})`;
+      const held = `${info.executor || 'a worker'} has been running it for ${span(now - Number(wait.heldSinceMs))} (session ${info.sessionId}, attempt ${info.attempts + 1} of ${info.maxAttempts})`;
       return wait.holderGone
-        ? `${held}, but is disconnected; if it does not come back within its grace period, others get the task`
+        ? `${held}, but is disconnected; if it does not reconnect within its grace period, the task is redelivered`
         : held;
     }
     case WaitCause.LOG:
-      return 'the log is almost full: nothing is delivered until running tasks have ended, or the log gets more room';
+      return 'the log is almost full: nothing is delivered until running tasks have ended, or the log gets more space';
     case WaitCause.OWNER:
       return `${wait.broker} delivers nothing from shard ${info.shard} at the moment: it is taking the shard over, draining, or waiting for its log`;
     case WaitCause.ENDING:
-      return 'it has just ended, which is being written to the log';
+      return 'it has just ended, and its outcome is being written to the log';
     default:
       return `it is ${state}`;
   }
@@ -126,12 +126,12 @@ function endOf(info: TaskInfo, now: number): string {
     case 'dead': {
       const error = deadError === '' ? '' : `: ${deadError}`;
       const again = `agenthub dead replay ${sourceMailbox(mailbox)} ${id}`;
-      return `the broker gave up on it ${span(now - deadAtMs)} ago, ${deadReason}${error}; to try again: ${again}`;
+      return `it was dead-lettered ${span(now - deadAtMs)} ago, ${deadReason}${error}; to try again: ${again}`;
     }
     case 'succeeded':
       return 'it has ended: a worker completed it';
     case 'failed':
-      return 'it has ended: a worker failed it for good, or its attempts were used up';
+      return 'it has ended: a worker failed it permanently, or its attempts were used up';
     case 'cancelled':
       return 'it has ended: it was cancelled';
     case 'expired':
@@ -139,7 +139,7 @@ function endOf(info: TaskInfo, now: number): string {
     case 'delivered':
       return 'it has ended: it was delivered to a listener or an event bus stream, which do not acknowledge';
     case 'finished':
-      return 'it ended long ago; the broker no longer knows how';
+      return 'it ended long ago; the broker no longer knows its outcome';
     default:
       return `it is ${state}`;
   }

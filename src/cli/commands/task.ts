@@ -10,7 +10,9 @@ import { addTaskWhy } from './task-why.ts';
 
 /** `agenthub task` */
 export function addTask(program: Command, cli: Cli): void {
-  const task = program.command('task').description('Publish, inspect or cancel tasks, or take their results');
+  const task = program
+    .command('task')
+    .description('Publish, inspect or cancel tasks, or consume their results');
   addTaskPublish(task, cli);
   addTaskGet(task, cli);
   addTaskWhy(task, cli);

@@ -28,7 +28,7 @@ interface Flags {
   readonly interval: number;
 }
 
-/** How many mailboxes and shards are shown; programs get all shards. */
+/** How many mailboxes and shards are shown. JSON output has all shards. */
 const MAILBOXES = 10;
 const SHARDS = 6;
 
@@ -45,7 +45,7 @@ type Fact = readonly [name: string, value: string];
 /** Moves the cursor to the top left, and clears the screen below. */
 const REDRAW = '\u001b[H\u001b[J';
 
-/** Cut long lines off at the edge of the terminal, or continue them on the next row. */
+/** Escape sequences that disable and enable line wrapping. */
 const CUT = '\u001b[?7l';
 const WRAP = '\u001b[?7h';
 
@@ -54,10 +54,10 @@ export function addTop(program: Command, cli: Cli): void {
   const command = program
     .command('top')
     .description(
-      'Watch the cluster: rates, latencies, brokers, the busiest shards and the fullest mailboxes. Any broker can answer for all.',
+      'Watch the cluster: rates, latencies, brokers, the busiest shards and the fullest mailboxes. Any broker reports on the whole cluster.',
     )
     .option('--once', 'print once, and exit')
-    .option('--here', 'only the broker that answers')
+    .option('--here', 'only the queried broker')
     .addOption(durationOption('--interval', 'time between updates', '1s'))
     .addHelpText(
       'after',
@@ -99,7 +99,7 @@ async function top(
         output.say(redraw === '' ? screen : `${redraw}${fitted(screen, stdout.rows)}`);
       }
     } catch (error) {
-      // A broker that is replaced is what people watch.
+      // Keep running through an outage, because users watch while brokers are replaced.
       if (!hasSeen || toHubError(error).code !== 'unavailable') throw error;
       stdout.write(redraw);
       report(error, stderr, { json: output.json, debug: false });
@@ -108,9 +108,9 @@ async function top(
   } while (!once && !signal.aborted);
 }
 
-/** What fits on the terminal. Otherwise the first lines, which matter most, would scroll away. */
+/** Truncates the view to the terminal's size. Otherwise the first lines, which matter most, would scroll away. */
 function fitted(screen: string, rows: number | undefined): string {
-  // Some terminals say 0 until they know.
+  // Some terminals report 0 rows until their size is known.
   const lines = screen.split('\n').slice(0, rows ? rows - 1 : undefined);
   return `${CUT}${lines.join('\n')}${WRAP}`;
 }
@@ -119,7 +119,7 @@ async function lookAt(cli: Cli, broker: Caller, here: boolean): Promise<Look> {
   const [stats, mailboxes, { shards }, { brokers }] = await Promise.all([
     broker.call(Admin.method.stats, { cluster: !here }),
     fullestMailboxes(cli, broker, MAILBOXES).catch((error: unknown) => {
-      // This asks all brokers. If one is missing, what this one knows is still worth showing.
+      // This call needs all brokers. With --here, show the local statistics even if another broker is down.
       if (!here || toHubError(error).code !== 'unavailable') throw error;
       return [];
     }),
@@ -172,13 +172,13 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Look, n
   const line = (name: string, facts: readonly Fact[]): string =>
     `${dim(name.padEnd(11))} ${facts.map(([fact, value]) => `${dim(fact)} ${value}`).join('   ')}`;
   const state = stats.draining ? yellow('draining') : 'serving';
-  // Within a namespace, only its own figures are visible.
+  // A caller in a namespace sees only the statistics of that namespace.
   const all = stats.memoryBytes > 0n;
   const who = stats.brokers <= 1 ? stats.broker : `${stats.brokers} brokers`;
   return [
     `${bold(printable(who))}  ${printable(stats.version)}  up ${span(stats.uptimeSeconds * 1000)}  ${durabilityName(stats.durability)}  ${state}`,
     '',
-    line('a second', [
+    line('per second', [
       ['tasks', rate(stats.tasksPerSecond)],
       ...only(all, [
         ['results', rate(stats.resultsPerSecond)],
@@ -229,7 +229,7 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Look, n
   ].join('\n');
 }
 
-/** Nothing, if nothing was measured: that is not 0 ms. */
+/** Empty without samples, because 0 ms would be misleading. */
 function latencyText({ count: measured }: Latency, ms: number): string {
   return measured === 0n ? '' : milliseconds(ms);
 }
@@ -242,7 +242,7 @@ function some<T>(output: Output, rows: readonly T[], columns: readonly Column<T>
   return rows.length === 0 ? [] : ['', output.table(rows, columns)];
 }
 
-/** The state as JSON. `members` is the number of brokers behind the figures. */
+/** The snapshot as JSON. `members` is the number of brokers that the statistics cover. */
 function lookView({ stats, mailboxes, shards, brokers }: Look): object {
   const { brokers: members, ...figures } = stats;
   const durability = durabilityName(stats.durability);

@@ -25,15 +25,15 @@ const BY_HAND: Pick<Flags, 'concurrency' | 'grace'> = { concurrency: 1, grace: 0
 export function addWork(program: Command, cli: Cli): void {
   const command = program
     .command('work')
-    .summary('Do the tasks of a mailbox with a command, or by hand')
+    .summary('Process the tasks of a mailbox with a command, or interactively')
     .description(
-      'Run a shell command for each task of a mailbox. The command reads the payload from standard input, and what it prints is the result. TASK_ID, TASK_TYPE, TASK_MAILBOX, TASK_ATTEMPT, TASK_REQUESTER and TASK_CONTENT_TYPE are in its environment. Exit code 0 completes the task, 65 fails it for good, 75 gives it back for 10s without using up an attempt, anything else has it retried. If the task is cancelled, the command gets SIGTERM, and SIGKILL after 5s.\n\nWithout a command, you do the tasks: each is shown, and the line that you type is its result.',
+      'Run a shell command for each task of a mailbox. The command reads the payload from standard input, and what it prints is the result. TASK_ID, TASK_TYPE, TASK_MAILBOX, TASK_ATTEMPT, TASK_REQUESTER and TASK_CONTENT_TYPE are in its environment. Exit code 0 completes the task, 65 fails it permanently, 75 postpones it for 10s without using up an attempt, and any other code causes a retry. If the task is cancelled, the command gets SIGTERM, and SIGKILL after 5s.\n\nWithout --exec, the worker is interactive: each task is shown, and the line that you type is its result.',
     )
     .argument('<mailbox>', 'an agent, or type:<capability> to share its tasks with other workers')
     .option('--exec <command>', 'command to run, with /bin/sh')
     .option(
       '--concurrency <number>',
-      'commands that run at a time (default: one for each core)',
+      'commands that run concurrently (default: one per core)',
       whole(1, 4096),
     )
     .option('--type <type...>', 'only tasks of these types')
@@ -48,8 +48,8 @@ export function addWork(program: Command, cli: Cli): void {
           "agenthub work type:count --exec 'wc -w' --concurrency 8",
           'share the tasks of a capability with other workers',
         ],
-        ['agenthub work nightly --exec ./job.sh --limit 1', 'do one task, then exit'],
-        ['agenthub work type:approve', 'answer what agents ask, until Ctrl-C'],
+        ['agenthub work nightly --exec ./job.sh --limit 1', 'process one task, then exit'],
+        ['agenthub work type:approve', 'answer tasks interactively, until Ctrl-C'],
       ),
     )
     .action((mailbox: string, flags: Flags) => work(cli, command, mailbox, flags));
@@ -59,8 +59,10 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   const { exec, type, agent, limit = Infinity } = flags;
   const { terminal, clock } = cli;
   if (exec === undefined && terminal.stdin.isTTY !== true)
-    throw new HubError('invalid', 'say what to run for each task: --exec <command>', { field: '--exec' });
-  // Nobody answers two questions at a time, or after Ctrl-C.
+    throw new HubError('invalid', 'standard input is not a terminal, so --exec <command> is required', {
+      field: '--exec',
+    });
+  // An interactive user answers one task at a time, and none after Ctrl-C.
   const { concurrency = availableParallelism(), grace } = exec === undefined ? BY_HAND : flags;
   const output = cli.output(command);
   using interruption = terminal.untilInterrupted();
@@ -76,7 +78,7 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   const attached = hub.work(
     mailbox,
     async (task, context) => {
-      // The window may hold more tasks than wanted. They are handed back when the worker closes.
+      // The window may hold more tasks than --limit. Those are requeued when the worker closes.
       if (++begun > limit) return surplus.promise;
       const start = clock.now();
       const state = { id: task.id, type: task.type, attempt: context.attempt };
@@ -94,7 +96,7 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
         ending('done');
         return result;
       } catch (error) {
-        // If the command was stopped, the reason for that says more than its exit code.
+        // If the command was aborted, the abort reason is more useful than the exit code.
         ending(
           error instanceof RetryLater ? 'given back' : 'failed',
           toHubError(context.signal.aborted ? context.signal.reason : error).message,
@@ -110,18 +112,18 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
       agent,
     },
   );
-  // Interrupted while no broker serves the mailbox.
+  // Attaching blocks while no broker owns the mailbox, so it must be interruptible.
   const worker = await Promise.race([attached, ended]);
   if (worker === undefined) return;
   if (!output.json && exec !== undefined)
-    note(terminal.stderr, `Working on ${mailbox} with: ${exec}  (Ctrl-C ends it)`);
+    note(terminal.stderr, `Working on ${mailbox} with: ${exec}  (Ctrl-C to stop)`);
   try {
     await Promise.race([ended, worker.closed]);
     const closed = worker.close({ graceMs: grace });
     surplus.reject(new RetryLater(1));
     await closed;
   } finally {
-    // Those that had to be stopped may still clean up.
+    // Aborted commands may still be cleaning up.
     await Promise.allSettled(running);
   }
   if (!output.json)

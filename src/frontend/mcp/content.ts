@@ -4,7 +4,7 @@ import { TaskFailedError } from '../../client/failures.ts';
 import type { TaskResult } from '../../client/index.ts';
 import { HubError } from '../../std/errors.ts';
 
-/** The most bytes of text in one tool result: about 10,000 tokens of English. */
+/** Maximum bytes of text in one tool result: about 10,000 tokens of English. */
 const PAGE_BYTES = 40_000;
 
 /** The broker fails a task whose result is too large to keep, and sends the result with this error. */
@@ -53,7 +53,7 @@ function pageOf(bytes: Buffer, offset: number, taskId: string): CallToolResult {
   const next = JSON.stringify({ task_id: taskId, offset: end });
   return text(
     page,
-    `[Truncated: bytes ${start} to ${end} of ${length}. To read on, call get_result with ${next}]`,
+    `[Truncated: bytes ${start} to ${end} of ${length}. To continue, call get_result with ${next}]`,
   );
 }
 

@@ -8,19 +8,19 @@ import { systemRandom } from '../../std/system.ts';
 import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
 import type { BrokerClient } from './broker-client.ts';
 
-/** Interval of lookups of a task that another process has published, in milliseconds. */
+/** Interval at which a task that another process has published is polled, in milliseconds. */
 const POLL_MS = 250;
 /** Bytes of returned results that are cached, because results that are too large to keep exist nowhere else. */
 const CACHE_BYTES = 32 * 1024 * 1024;
 /** Bytes that a cached result counts for besides its payload. */
 const ENTRY_BYTES = 4096;
-/** How long a cancelled call can be retried. Later, the same question may well have another answer. */
+/** How long an identical call counts as a retry of a cancelled one. After that, the result may be stale. */
 const RETRY_MS = 10 * 60_000;
 const UNFINISHED = new Set<TaskState>(['queued', 'delayed', 'running', 'unknown']);
 
 /** One tool call that waits for a result. */
 export interface Waiter {
-  /** Aborted when the call stops waiting. The task goes on. */
+  /** Aborted when the call stops waiting. The task keeps running. */
   readonly signal: AbortSignal;
   readonly onProgress: (progress: TaskProgress) => void;
 }

@@ -13,13 +13,13 @@ import type { BrokerClient } from './broker-client.ts';
 import { contentOf, text } from './content.ts';
 import type { McpTasks, Waiter } from './tasks.ts';
 
-/** The most agents that are listed. A model can't choose among more. */
+/** Maximum number of listed agents. A model can't choose among more. */
 const LISTED = 1000;
 
-/** The most tasks that are listed. */
+/** Maximum number of listed tasks. */
 const TASKS = 100;
 
-/** How long to find out why there is no result yet. */
+/** Timeout for finding out why there is no result yet. */
 const HINT_MS = 1000;
 
 const AGENT = z
@@ -27,10 +27,10 @@ const AGENT = z
   .describe('An agent, such as planner, or type:<capability> for any agent that has the capability');
 const TASK = z
   .union([z.string(), z.record(z.string(), z.unknown()), z.array(z.unknown())])
-  .describe('What the agent gets: a text, or an object or array if it expects JSON');
+  .describe('The input for the agent: a string, or an object or array if it expects JSON');
 
-const INSTRUCTIONS = `Other agents can do work for you. list_agents says which there are; ask_agent gives one of them a \
-task. Some take long: then you get the id of the task, and get_result waits for the result. You can ask several at a time.`;
+const INSTRUCTIONS = `Other agents can do work for you. list_agents lists them; ask_agent gives one of them a \
+task. If a task takes long, you get its id, and get_result waits for the result. You can run several tasks concurrently.`;
 
 /** Options of {@link mcpServer}. */
 export interface McpOptions {
@@ -53,7 +53,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
   server.registerTool(
     'list_agents',
     {
-      description: 'List the agents that are connected, by the names under which ask_agent reaches them.',
+      description: 'List the connected agents, by the names that ask_agent accepts.',
       annotations: { readOnlyHint: true },
     },
     async () => text(await listed(await connection()).catch(unlisted)),
@@ -63,13 +63,15 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
     'list_tasks',
     {
       description:
-        'List tasks of all agents, the oldest first, with what each waits for, who works on it, or why it was given up.',
+        'List tasks of all agents, oldest first, with the reason why each is waiting, its worker, or the reason why it failed.',
       inputSchema: z.object({
         agent: z.string().optional().describe('Only tasks for this agent or type:<capability>'),
         state: z
           .enum(['queued', 'delayed', 'running', 'dead', 'succeeded'])
           .optional()
-          .describe('dead: given up. succeeded: finished tasks whose results get_result can read'),
+          .describe(
+            'dead: failed and not retried. succeeded: finished tasks whose results get_result can read',
+          ),
       }),
       annotations: { readOnlyHint: true },
     },
@@ -87,7 +89,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
     'ask_agent',
     {
       description:
-        'Give an agent a task, and wait for its result. If this call times out, the task goes on: repeat the call with the same arguments to wait for it again.',
+        'Give an agent a task, and wait for its result. If this call times out, the task keeps running: repeat the call with the same arguments to wait for it again.',
       inputSchema: z.object({ agent: AGENT, task: TASK }),
     },
     async ({ agent, task }, context) => {
@@ -104,7 +106,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
     'get_result',
     {
       description:
-        'Wait for the result of a task that ask_agent has not had in time, or read on in a truncated result.',
+        'Wait for the result of a task that was still unfinished when ask_agent returned, or read the next part of a truncated result.',
       inputSchema: z.object({
         task_id: z.string(),
         offset: z
@@ -112,7 +114,7 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
           .int()
           .min(0)
           .optional()
-          .describe('Where to read on in a truncated result, in bytes'),
+          .describe('Byte offset at which to continue a truncated result'),
         agent: z
           .string()
           .optional()
@@ -128,15 +130,17 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
     'repeat_task',
     {
       description:
-        'Give an agent a task again and again, such as every morning. You do not get the results, so the task must say what to do with them.',
+        'Give an agent a recurring task on a schedule, such as every morning. You do not get the results, so the task must say what to do with them.',
       inputSchema: z.object({
         agent: AGENT,
         task: TASK,
         task_id: z
           .string()
-          .describe('A name for it, such as morning-news. To change it, use the same name and agent again'),
-        cron: z.string().describe('When: minute, hour, day of the month, month, weekday'),
-        time_zone: z.string().describe('Where these times are, such as Europe/Berlin'),
+          .describe(
+            'A name for the schedule, such as morning-news. To change the schedule, use the same name and agent again',
+          ),
+        cron: z.string().describe('Cron expression: minute, hour, day of the month, month, weekday'),
+        time_zone: z.string().describe('Time zone of the schedule, such as Europe/Berlin'),
       }),
     },
     async ({ agent, task, task_id: id, cron, time_zone: timeZone }) => {
@@ -147,20 +151,20 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
         payload: task,
         repeat: { cron, timeZone },
       });
-      // An unchanged schedule is a duplicate, too, and goes on.
+      // Republishing an unchanged schedule is also a duplicate, but that schedule stays active.
       if (duplicate === true && (await broker.getTask({ mailbox: agent, id }))?.repeat === undefined)
         throw new HubError(
           'conflict',
           `nothing was scheduled: the task_id ${id} is already used; choose another`,
         );
-      return text(`Task ${id} repeats. list_tasks says when it is next, and cancel_task ends it.`);
+      return text(`Task ${id} is scheduled. list_tasks shows its next run, and cancel_task ends it.`);
     },
   );
 
   server.registerTool(
     'cancel_task',
     {
-      description: 'Stop the work on a task whose result is not needed any more, or end a task that repeats.',
+      description: 'Cancel a task whose result is no longer needed, or end a recurring task.',
       inputSchema: z.object({ task_id: z.string() }),
     },
     async ({ task_id: id }) => {
@@ -196,13 +200,13 @@ export function mcpServer({ connection, tasks, clock, version, waitMs }: McpOpti
   return server;
 }
 
-/** Passes progress on to an application that wants to hear of it. */
+/** Sends progress notifications, if the MCP client has requested them. */
 function reporterOf({ _meta, notify }: ServerContext['mcpReq']): Waiter['onProgress'] {
   const progressToken = _meta?.progressToken;
   if (progressToken === undefined) return () => {};
   let reported = 0;
   return ({ percent, message }) => {
-    // The protocol wants each number to be higher than the last.
+    // MCP requires the progress value to increase with each notification.
     reported = Math.max(percent, reported + 0.001);
     const params = { progressToken, progress: reported, total: 100, message };
     notify({ method: 'notifications/progress', params }).catch(() => {});
@@ -221,7 +225,7 @@ async function stateOf(
   if (broker.state === 'reconnecting')
     return `Task ${id} has an unknown state, because the broker can't be reached. ${advice}`;
   let why = progress && `It is at ${progress.percent} %${progress.message && `: ${progress.message}`}.`;
-  // Without a connection, the question would take longer than an application waits.
+  // Without a connection, the lookup would outlast the timeout of the MCP client.
   if (why === undefined && to !== undefined)
     await withTimeout(
       clock,
@@ -231,13 +235,13 @@ async function stateOf(
   return [`Task ${id} is not done yet.`, why, advice].filter(Boolean).join(' ');
 }
 
-/** What to know if nobody works for the agent. Who may not see mailboxes is told nothing. */
+/** A hint if the mailbox has no workers. Empty if the caller may not list mailboxes. */
 async function hintFor(broker: BrokerClient, to: string): Promise<string> {
   if (await isServed(broker, to).catch(() => true)) return '';
-  return `Nobody works for ${to} now. ${await suggestMailbox(broker, to)}`.trimEnd();
+  return `${to} has no workers. ${await suggestMailbox(broker, to)}`.trimEnd();
 }
 
-/** Who works on what, one mailbox per line. */
+/** The mailboxes with their numbers of free and busy workers, one per line. */
 async function listed(broker: BrokerClient): Promise<string> {
   const { agents, nextPageToken } = await broker.call(Admin.method.listAgents, { pageSize: LISTED });
   const workers = new Map<string, { free: number; busy: number }>();
@@ -248,7 +252,7 @@ async function listed(broker: BrokerClient): Promise<string> {
     else one.free++;
     workers.set(mailbox, one);
   }
-  if (workers.size === 0) return 'No agents are connected. Tasks for an agent wait until it is.';
+  if (workers.size === 0) return 'No agents are connected. Tasks wait until their agent connects.';
   const lines = [...workers].map(([mailbox, { free, busy }]) => `${mailbox} (${free} free, ${busy} busy)`);
   return [...lines.sort(), ...(nextPageToken === '' ? [] : ['and more'])].join('\n');
 }
@@ -271,7 +275,7 @@ async function listedTasks(
   return lines;
 }
 
-/** What to do without the list. A policy has to allow it, and `ask_agent` works without. */
+/** The response if the policy denies `listAgents`. `ask_agent` does not need that permission. */
 function unlisted(error: unknown): string {
   if (toHubError(error).code !== 'permission') throw error;
   return 'You are not allowed to list the agents, but ask_agent reaches them: ask the user for the name of one. \

@@ -20,7 +20,7 @@ function agenthub(...args: readonly string[]) {
   return new TestTerminal().run('auth', ...args);
 }
 
-test('token makes a token, and a line by which the broker knows it', async () => {
+test('auth token creates a random token, and a matching line for the tokens file', async () => {
   const { code, stdout } = await agenthub('token', 'planner', 'planners', 'all', '-o', 'json');
   const { token, line } = JSON.parse(stdout) as { token: string; line: string };
   expect(code).toBe(0);
@@ -32,7 +32,7 @@ test('token makes a token, and a line by which the broker knows it', async () =>
 });
 
 test.each(['#admins', '//team', 'team#', ';team'])(
-  'token refuses the group %s, which reads as a comment',
+  'auth token refuses the group %s, which would be read as a comment',
   async (group) => {
     const { code, stderr } = await agenthub('token', 'planner', group);
     expect([code, stderr]).toEqual([2, expect.stringContaining('look like a comment')]);
@@ -46,7 +46,7 @@ test('a repeated --jwt-required-claims keeps both restrictions', async () => {
   expect(stdout).toContain('{"hd":["example.org"],"role":["agent"]}');
 });
 
-test('hash says of a token what the file needs', async () => {
+test('auth hash prints the hash that the tokens file accepts, and never echoes an invalid token', async () => {
   const terminal = new TestTerminal({}, 'token-of-the-planner\n');
   const { stdout } = await terminal.run('auth', 'hash', '-o', 'json');
   const { hash } = JSON.parse(stdout) as { hash: string };
@@ -64,7 +64,7 @@ test.each<[string[], number, string]>([
   [['--as', 'token:planner', 'read', 'dead:planner'], 0, 'rule 1'],
   [['--as', 'token:ops', 'admin', 'listAgents'], 0, 'rule 2'],
   [['--as', 'token:ops', 'admin', 'drain'], 3, 'token:ops: 2'],
-])('check tells the rule: %j', async (args, code, why) => {
+])('auth check names the deciding rule for %j', async (args, code, why) => {
   const said = await agenthub('check', '--policy', policy, ...args);
   expect(said.stdout).toContain(why);
   expect(said.code).toBe(code);
@@ -75,7 +75,7 @@ test.each<[string[], string]>([
   [['--as', 'token:a', 'fly', 'planner'], 'Allowed choices'],
   [['--as', 'token:a', 'be', ''], 'object'],
   [['--as', 'token:a', 'be', 'planner', '--policy', join(dir, 'none')], "can't be read"],
-])('check refuses what makes no sense: %j', async (args, message) => {
+])('auth check refuses the invalid arguments %j', async (args, message) => {
   const { code, stderr } = await agenthub('check', '--policy', policy, ...args);
   expect(code).toBe(2);
   expect(stderr).toContain(message);

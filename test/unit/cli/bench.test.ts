@@ -15,8 +15,8 @@ const plans = fc.record({
   fanOut: fc.integer({ min: 1, max: 50 }),
 });
 
-describe('an open load', () => {
-  test('so many tasks are due as the rate says, whatever the number of publishers', () => {
+describe('open-loop load', () => {
+  test('the number of due tasks matches the rate, for any number of publishers', () => {
     fc.assert(
       fc.property(plans, fc.integer({ min: 0, max: 100_000 }), (plan, ms) => {
         let sum = 0;
@@ -29,7 +29,7 @@ describe('an open load', () => {
     );
   });
 
-  test('a task is due when it is counted as due, and not before', () => {
+  test('dueAt is the inverse of due', () => {
     fc.assert(
       fc.property(plans, fc.nat(10_000), (plan, task) => {
         const publisher = plan.publishers - 1;
@@ -40,7 +40,7 @@ describe('an open load', () => {
     );
   });
 
-  test('the seed scenario is the load test of the first AgentHub', () => {
+  test('the seed scenario is the load test of the Go AgentHub', () => {
     expect(SCENARIOS['seed']).toMatchObject({ publishers: 10, rate: 1000, durationMs: 60_000 });
   });
 });
@@ -68,7 +68,7 @@ describe('a timeline', () => {
   ])
     timeline.note(now!, due!);
 
-  test('says of each whole second what ended in it, and how late', () => {
+  test('the timeline records the throughput and latency of each complete second', () => {
     expect(timeline.seconds.map(({ at, ended, max }) => [at, ended, Math.round(max)])).toEqual([
       [1, 0, 0],
       [2, 2, 20],
@@ -77,7 +77,7 @@ describe('a timeline', () => {
     ]);
   });
 
-  test('has the last second only if there is no whole one', () => {
+  test('the timeline includes an incomplete second only if it has no complete one', () => {
     timeline.end();
     expect(timeline.seconds).toHaveLength(4);
     const short = new Timeline();
@@ -89,15 +89,15 @@ describe('a timeline', () => {
     expect(short.seconds).toMatchObject([{ at: 1, ended: 1 }]);
   });
 
-  test('is drawn as one picture of two charts', () => {
+  test('the timeline is drawn as one SVG with two charts', () => {
     const picture = drawAll(timeline.charts());
     expect(picture.match(/<svg /g)).toHaveLength(3);
     expect(picture.match(/<polyline/g)).toHaveLength(4);
-    for (const part of ['Tasks that ended (tasks/s)', 'From due to the end (ms)', 'p99'])
+    for (const part of ['Throughput (tasks/s)', 'Latency from the due time (ms)', 'p99'])
       expect(picture).toContain(part);
   });
 
-  test('is drawn also after days', () => {
+  test('a timeline of several days can be drawn', () => {
     const long = new Timeline();
     long.begin(0);
     long.note(2 * 86_400_000, 2 * 86_400_000 - 1);
@@ -106,7 +106,7 @@ describe('a timeline', () => {
 });
 
 describe('the ledger', () => {
-  test('keeps order within each of several priorities', () => {
+  test('the ledger checks the order within each priority', () => {
     const ledger = new Ledger(1, 1, false, 5);
     // By priority: 4 9, 0 5, 3 8.
     for (const task of [4, 9, 0, 5, 3, 8]) ledger.deliver(0, task, 0);
@@ -116,7 +116,7 @@ describe('the ledger', () => {
     expect(ledger.sums().disordered).toBe(1);
   });
 
-  test('finds nothing wrong with what goes well', () => {
+  test('the ledger reports no faults for a correct run', () => {
     const ledger = new Ledger(2, 1, true);
     ledger.send(2);
     for (const publisher of [0, 1]) {
@@ -133,13 +133,13 @@ describe('the ledger', () => {
     expect(verdictOf(ledger.sums())).toBe('');
   });
 
-  test('counts what is lost, doubled and out of order', () => {
+  test('the ledger counts lost, duplicated and reordered tasks', () => {
     const ledger = new Ledger(1, 2, true);
     ledger.send(5000);
     for (let task = 0; task < 5000; task++) ledger.accept(0, task);
     ledger.deliver(0, 4000, 0);
     ledger.deliver(0, 3999, 0);
-    // Another agent's deliveries come on their own.
+    // Order is checked separately for each agent.
     ledger.deliver(0, 3998, 1);
     ledger.deliver(0, 3998, 1);
     ledger.complete(0, 4000);
@@ -150,11 +150,11 @@ describe('the ledger', () => {
       ...{ redelivered: 1, doubled: 1, disordered: 1 },
     });
     expect(verdictOf(ledger.sums())).toBe(
-      '4,999 accepted tasks lost, 1 results doubled, 1 tasks out of order',
+      '4,999 accepted tasks lost, 1 results duplicated, 1 tasks out of order',
     );
   });
 
-  test('what was refused or never answered is not lost, and not on its way', () => {
+  test('refused and unacknowledged tasks count as neither lost nor in flight', () => {
     const ledger = new Ledger(1, 1, true);
     ledger.send(3);
     ledger.refuse(0, 0);
@@ -165,7 +165,7 @@ describe('the ledger', () => {
     expect(ledger.sums()).toMatchObject({ accepted: 0, refused: 1, undecided: 2, ended: 1, lost: 0 });
   });
 
-  test('without results a delivery is the end', () => {
+  test('without results, a task ends with its delivery', () => {
     const ledger = new Ledger(1, 1, false);
     ledger.send(1);
     ledger.accept(0, 0);
@@ -177,7 +177,7 @@ describe('the ledger', () => {
 });
 
 describe('timings', () => {
-  test('count from when a task was due, and only what was due after the warm-up', () => {
+  test('latencies count from the due time, and exclude tasks of the warm-up', () => {
     const clock = new VirtualClock({ start: 1000 });
     const timings = new Timings(clock);
     timings.acknowledged(1010, 1000);
@@ -193,7 +193,7 @@ describe('timings', () => {
     expect(delivered.count).toBe(0);
   });
 
-  test('no percentile is above what took longest', () => {
+  test('no percentile exceeds the maximum latency', () => {
     const clock = new VirtualClock({ start: 1000 });
     const timings = new Timings(clock);
     timings.begin();

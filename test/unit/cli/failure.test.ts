@@ -4,7 +4,7 @@ import { report } from '../../../src/cli/failure.ts';
 import { fromNatsError } from '../../../src/nats/errors.ts';
 import { HubError } from '../../../src/std/errors.ts';
 
-/** What people read of an error. */
+/** The text that `report` prints for an error. */
 function saidOf(error: Error): string {
   let said = '';
   const screen = new Writable({
@@ -17,14 +17,14 @@ function saidOf(error: Error): string {
   return said;
 }
 
-test('nobody looks in the configuration for a limit that is the disk', () => {
+test('the hint refers to the configuration only if the limit is a configuration key', () => {
   const said = (limit: string): string => saidOf(new HubError('exhausted', 'no room', { limit }));
   expect(said('data.maxBytes')).toContain('the limit is data.maxBytes');
   expect(said('disk')).toBe('error: no room\n');
 });
 
 test.each(['AUTHORIZATION_VIOLATION', 'PERMISSIONS_VIOLATION'])(
-  'nobody whom NATS refuses (%s) is told to give a token of a broker',
+  'a refusal by NATS (%s) gets no hint about broker tokens',
   (code) => {
     const said = saidOf(fromNatsError({ code, message: code }, 'connecting'));
     expect(said).toContain(code);

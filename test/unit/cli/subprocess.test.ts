@@ -3,7 +3,7 @@ import { PassThrough } from 'node:stream';
 import { expect, jest, test } from '@jest/globals';
 import type { ReceivedTask } from '../../../src/client/index.ts';
 
-test('a command that can not be started gives its task back', async () => {
+test('a command that cannot be started postpones its task', async () => {
   // What Node returns if there are no file descriptors left: no process, and no streams.
   const child = new EventEmitter();
   jest.unstable_mockModule('node:child_process', () => ({ spawn: () => child }));

@@ -19,7 +19,7 @@ async function connected(): Promise<{ broker: FakeBroker; terminal: TestTerminal
 test.each([
   ['task', 'result', 'alice'],
   ['work', 'alice', '--exec', 'cat'],
-])('%s %s ends with the first Ctrl-C, also while no broker serves the mailbox', async (...args) => {
+])('%s %s exits on the first Ctrl-C, even while no broker owns the mailbox', async (...args) => {
   const { broker, terminal, cli } = await connected();
   broker.manners.attached = false;
   const code = run(args, cli);
@@ -29,7 +29,7 @@ test.each([
   expect(await code).toBe(0);
 });
 
-test('who follows results is told why no more will come', async () => {
+test('task result --follow reports the error that closed its session', async () => {
   const { broker, terminal, cli } = await connected();
   const code = run(['task', 'result', 'alice', '--follow'], cli);
   await broker.pass(1_000);
@@ -39,11 +39,11 @@ test('who follows results is told why no more will come', async () => {
   expect(terminal.stderr.text).toContain('the token has expired');
 });
 
-test('results are waited for from when the broker can give them', async () => {
+test('the --wait of task result starts when the mailbox is attached', async () => {
   const { broker, terminal, cli } = await connected();
   broker.manners.attached = false;
   const code = run(['task', 'result', 'alice', '--wait', '1s'], cli);
-  // The shard of the mailbox is just moving.
+  // The shard of the mailbox is moving.
   await broker.pass(2_500);
   broker.link.say({ attached: [{ attachment: 1 }] });
   await broker.pass(500);

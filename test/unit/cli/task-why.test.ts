@@ -7,7 +7,7 @@ import { TaskViewSchema, TaskWaitSchema, WaitCause } from '../../../src/wire/gen
 test.each([
   [99_999, '99,999'],
   [100_000, '100,000 or more'],
-])('of %p tasks before it a broker has counted as many as it does', (ahead, said) => {
+])('%p tasks ahead are shown as %s, because the broker caps the count', (ahead, said) => {
   const info = new TaskInfo(create(TaskViewSchema, { mailbox: 'planner' }));
   const wait = create(TaskWaitSchema, { cause: WaitCause.TURN, mailbox: 'planner', ahead });
   expect(sentenceOf(info, wait, 0)).toContain(`tasks ahead of it: ${said}`);

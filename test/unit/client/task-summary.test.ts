@@ -4,7 +4,7 @@ import { TaskInfo } from '../../../src/client/task-query.ts';
 import { whyOf } from '../../../src/client/task-summary.ts';
 import { TaskViewSchema } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 
-test('a list says how a long error begins, and not all of it', () => {
+test('a long error is truncated in a task list', () => {
   const deadError = `the model refused: ${'the whole prompt '.repeat(200)}`;
   const why = whyOf(new TaskInfo(create(TaskViewSchema, { deadReason: 'attempts', deadError })));
   expect(why).toMatch(/^attempts: the model refused: the whole .*…$/);

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
 import { configKeys, describeConfig } from '../../../src/config/keys.ts';
 
-describe('the description of the configuration', () => {
-  test('says of every key what it means and what is accepted', () => {
+describe('configuration keys', () => {
+  test('every key has a description, and says which values it accepts', () => {
     expect(configKeys().length).toBeGreaterThan(50);
     for (const { description, kind } of configKeys()) {
       expect(description).toMatch(/\.$/);
@@ -11,7 +11,7 @@ describe('the description of the configuration', () => {
     for (const { description } of describeConfig()) expect(description).not.toBe('');
   });
 
-  test('derives the names of variables and flags', () => {
+  test('the names of variables and flags are derived from the key', () => {
     const sync = configKeys().find(({ key }) => key === 'data.syncIntervalMs');
     expect(sync).toMatchObject({
       env: ['AGENTHUB_DATA_SYNC_INTERVAL_MS'],
@@ -22,7 +22,7 @@ describe('the description of the configuration', () => {
     expect(port).toMatchObject({ env: ['AGENTHUB_GRPC_PORT'], flags: ['grpc-port', 'port'] });
   });
 
-  test('gives no name twice', () => {
+  test('no key, variable or flag name is used twice', () => {
     for (const names of [
       configKeys().flatMap(({ env }) => env),
       // One flag names the host and the port of a client's broker.

@@ -58,7 +58,7 @@ describe('without any input', () => {
 describe('precedence', () => {
   const both = { AGENTHUB_HTTP_PORT: '2222', AGENTHUB_SHARDS: '8', AGENTHUB_LOG_LEVEL: 'warn' };
 
-  test('a flag wins over the environment, and that over the file', () => {
+  test('flags override the environment, which overrides the file', () => {
     const path = file('a.yaml', 'http: { port: 1111 }\nshards: 4\nlimits:\n  taskBytes: 1MiB\n');
     const { config, sources } = load({ file: path, env: both, flags: { 'http-port': '3333' } });
     expect([config.http.port, config.shards, config.limits.taskBytes]).toEqual([3333, 8, 2 ** 20]);
@@ -70,7 +70,7 @@ describe('precedence', () => {
     });
   });
 
-  test('an old name loses against our own', () => {
+  test('AGENTHUB_ variables override their aliases from the Go AgentHub', () => {
     const old = { BROKER_HEALTH_PORT: '1', LOG_LEVEL: 'debug' };
     expect(load({ env: old }).config).toMatchObject({ http: { port: 1 }, log: { level: 'debug' } });
     expect(load({ env: { ...old, ...both } }).config).toMatchObject({
@@ -79,7 +79,7 @@ describe('precedence', () => {
     });
   });
 
-  test('what is empty counts as unset', () => {
+  test('empty variables and keys count as unset', () => {
     const path = file('empty.yaml', 'grpc:\nhttp:\n  port:\n');
     const { config, sources } = load({
       file: path,
@@ -90,7 +90,7 @@ describe('precedence', () => {
     expect(sources['http.port']).toBe('default');
   });
 
-  test('the file is named by argument, else by flag, else by environment', () => {
+  test('the path of the file comes from the argument, else the flag, else the environment', () => {
     const [one, two, three] = [1, 2, 3].map((n) => file(`${n}.yaml`, `shards: ${n}`));
     const env = { AGENTHUB_CONFIG: three };
     expect(load({ file: one, flags: { config: two }, env }).config.shards).toBe(1);
@@ -99,7 +99,7 @@ describe('precedence', () => {
   });
 });
 
-describe('ways to write it', () => {
+describe('input formats', () => {
   test('a file may be JSON, and may use dots for levels', () => {
     const json = file('a.json', '{"grpc": {"port": 7000}, "insecure": true}');
     expect(load({ file: json }).config).toMatchObject({ grpc: { port: 7000 }, insecure: true });
@@ -111,7 +111,7 @@ describe('ways to write it', () => {
     expect(refusal({ file: other }).message).toMatch(/latin\.yaml can't be read: it is not UTF-8 \(line 2\)/);
   });
 
-  test('a text in a file is taken as it is written, also if it looks like a number', () => {
+  test('a string in a file is kept as written, even if it looks like a number', () => {
     const path = file(
       'digits.yaml',
       `service: { version: 1.10 }
@@ -128,7 +128,7 @@ limits: { mailboxDepth: 1e+06, taskBytes: 1048576 }
     });
   });
 
-  test('flags may be written as on the command line or as option parsers give them', () => {
+  test('flags are accepted in kebab-case and in camelCase', () => {
     const flags = { 'data-dir': '/a', syncIntervalMs: undefined, sync: 'none', grpcPort: 1, insecure: true };
     const { config } = load({ flags: { ...flags, syncIntervalMs: undefined } });
     expect(config).toMatchObject({ data: { dir: '/a', sync: 'none' }, grpc: { port: 1 }, insecure: true });
@@ -140,11 +140,14 @@ limits: { mailboxDepth: 1e+06, taskBytes: 1048576 }
     ['https://otlp.example/otlp/v1/traces', 'https://otlp.example/otlp/v1/traces'],
     ['http://collector:4318/', 'http://collector:4318/'],
     ['collector:4318', 'collector:4318'],
-  ])('traces go below the OTLP endpoint of all signals: %s', (OTEL_EXPORTER_OTLP_ENDPOINT, endpoint) => {
-    expect(load({ env: { OTEL_EXPORTER_OTLP_ENDPOINT } }).config.tracing.endpoint).toBe(endpoint);
-  });
+  ])(
+    'the traces path is appended to OTEL_EXPORTER_OTLP_ENDPOINT: %s',
+    (OTEL_EXPORTER_OTLP_ENDPOINT, endpoint) => {
+      expect(load({ env: { OTEL_EXPORTER_OTLP_ENDPOINT } }).config.tracing.endpoint).toBe(endpoint);
+    },
+  );
 
-  test('tokens may be a list or a text with commas', () => {
+  test('tokens may be a list or a comma-separated string', () => {
     const [a, b] = ['a'.repeat(16), 'b'.repeat(16)];
     expect(load({ env: { AGENTHUB_AUTH_TOKENS: `${a}, ${b}` } }).config.auth.tokens).toEqual([a, b]);
     expect(load({ file: file('t.yaml', `auth: { tokens: [${a}, ${b}] }`) }).config.auth.tokens).toEqual([
@@ -164,19 +167,19 @@ limits: { mailboxDepth: 1e+06, taskBytes: 1048576 }
     ['AGENTHUB_DATA_DIR', '/data', { data: { dir: '/data' } }],
     ['AGENTHUB_BROKER_ADDR', 'hub.example', { client: { host: 'hub.example' } }],
     ['AGENTHUB_BROKER_PORT', '6000', { client: { port: 6000 } }],
-  ])('the environment of the first AgentHub still works: %s=%s', (name, value, expected) => {
+  ])('the variables of the Go AgentHub are accepted: %s=%s', (name, value, expected) => {
     const { config, sources } = load({ env: { [name]: value } });
     expect(config).toMatchObject(expected);
     expect(Object.values(sources)).toContain(`env ${name}`);
   });
 
-  test('as many workers as there are cores need not be counted', () => {
+  test('workers: auto is the number of cores, up to 64', () => {
     const workers = (cores: number): number =>
       load({ flags: { workers: 'auto', 'data-log': 'jetstream' }, cores }).config.workers;
     expect([1, 6, 500].map(workers)).toEqual([1, 6, 64]);
   });
 
-  test('what Kubernetes says about Services is not taken for configuration', () => {
+  test('the Service variables that Kubernetes injects are ignored', () => {
     const env = {
       AGENTHUB_PORT: 'tcp://10.0.0.1:50051',
       AGENTHUB_PORT_50051_TCP: 'tcp://10.0.0.1:50051',
@@ -191,35 +194,35 @@ limits: { mailboxDepth: 1e+06, taskBytes: 1048576 }
   });
 });
 
-describe('a refusal', () => {
+describe('invalid configuration', () => {
   test.each<[string, Partial<ConfigInputs>, string, string[]]>([
     [
-      'a word of the environment',
+      'an invalid variable',
       { env: { AGENTHUB_GRPC_PORT: 'abc' } },
       'AGENTHUB_GRPC_PORT',
       ['grpc.port', '"abc"', 'env AGENTHUB_GRPC_PORT', '65535'],
     ],
     [
-      'a word of a flag',
+      'an invalid flag',
       { flags: { sync: 'allways' } },
       '--sync',
       ['data.sync', 'flag --sync', 'always, interval, none'],
     ],
     [
-      'an old name',
+      'an invalid alias variable',
       { env: { LOG_LEVEL: 'loud' } },
       'LOG_LEVEL',
       ['log.level', 'env LOG_LEVEL', 'debug, info'],
     ],
     ['a port that is too high', { flags: { port: 65_536 } }, '--port', ['65535']],
     [
-      'more attempts than are counted',
+      'too many attempts',
       { flags: { 'delivery-max-attempts': '256' } },
       '--delivery-max-attempts',
       ['1 to 255'],
     ],
     [
-      'a duration without a unit it knows',
+      'a duration with an unknown unit',
       { flags: { 'retention-task-ms': '7y' } },
       '--retention-task-ms',
       ['7d'],
@@ -231,7 +234,7 @@ describe('a refusal', () => {
       ['6MiB'],
     ],
     [
-      'a share above the whole',
+      'a percentage above 100',
       { flags: { 'limits-memory-high-water-bytes': '101%' } },
       '--limits-memory-high-water-bytes',
       ['70%'],
@@ -249,31 +252,31 @@ describe('a refusal', () => {
       ['limits.taskBytes'],
     ],
     [
-      'several workers with a log that only one process can have',
+      'several workers with the file log',
       { flags: { workers: '2', 'data-log': 'file' } },
       '--workers',
       ['1 with data.log file', 'set data.log to jetstream'],
     ],
     [
-      'several workers with a log that is in one process',
+      'several workers with the memory log',
       { env: { AGENTHUB_WORKERS: '2' }, flags: { 'data-log': 'memory' } },
       'AGENTHUB_WORKERS',
       ['1 with data.log memory'],
     ],
     [
-      'workers that are pointed to at ports that nobody knows',
+      'several workers with an advertised address and port 0',
       { flags: { workers: '2', 'data-log': 'jetstream', 'cluster-address': 'a:1', port: '0' } },
       '--port',
       ["can't be 0 with workers"],
     ],
     [
-      'workers beside an address without a port',
+      'several workers with an advertised address without a port',
       { flags: { workers: '2', 'data-log': 'jetstream', 'cluster-address': 'a' } },
       '--cluster-address',
       ['must end with a port'],
     ],
     [
-      'names in certificates that nobody is asked for',
+      'certificate authentication without a client CA',
       { flags: { 'auth-certificates': 'cn' } },
       'tls.clientCaFile',
       ['auth.certificates'],
@@ -288,7 +291,7 @@ describe('a refusal', () => {
     ['a misspelt flag', { flags: { 'dta-dir': '1' } }, '--dta-dir', ['did you mean --data-dir?']],
     ['a variable like nothing', { env: { AGENTHUB_XYZZY: '1' } }, 'AGENTHUB_XYZZY', ['agenthub config show']],
     ['a file that is missing', { file: '/does/not/exist.yaml' }, '/does/not/exist.yaml', ['ENOENT']],
-  ])('of %s names it and says what to do', (_, inputs, field, parts) => {
+  ])('the error for %s names the field and says what to do', (_, inputs, field, parts) => {
     const error = refusal(inputs);
     expect(error).toMatchObject({ code: 'invalid', field });
     for (const part of parts) expect(error.message).toContain(part);
@@ -297,7 +300,7 @@ describe('a refusal', () => {
   test.each([
     ['grpc:\n  prot: 1', 'grpc.prot', 'did you mean grpc.port?'],
     ['shard: 3', 'shard', 'did you mean shards?'],
-    ['http: 8080', 'http', 'must hold keys and values'],
+    ['http: 8080', 'http', 'must be a map of keys and values'],
     ['grpc:\n  port:\u00a06000', 'grpc', 'ordinary space after the colon'],
     ['grpc: { port:6000 }', 'grpc.port', 'ordinary space after the colon'],
     ['- a\n- b', '', 'keys and values'],
@@ -309,7 +312,7 @@ describe('a refusal', () => {
     ['constructor: 1', 'constructor', 'unknown key'],
     ['010: { a: 1 }', '10.a', 'unknown key'],
     ['__proto__: { a: 1 }', '__proto__', 'unknown key'],
-  ])('of the file %j names the key and the file', (content, field, part) => {
+  ])('the error for the file %j names the key and the file', (content, field, part) => {
     const path = file('wrong.yaml', content);
     const error = refusal({ file: path });
     expect(error.code).toBe('invalid');
@@ -318,24 +321,24 @@ describe('a refusal', () => {
     if (field !== '') expect(error.field).toContain(field);
   });
 
-  test('says all that is wrong at once', () => {
+  test('all invalid values are reported at once', () => {
     const error = refusal({ flags: { port: 'x', shards: '0' } });
     expect(error.message.split('\n')).toHaveLength(2);
   });
 
-  test('never shows a token', () => {
+  test('an error never shows a token', () => {
     const env = { AGENTHUB_AUTH_TOKENS: 'my secret' };
     expect(refusal({ env }).message).not.toContain('my secret');
   });
 });
 
-test('a refused value is shown as it was typed, also if a mailbox looks like a login', () => {
+test('a refused value is shown as it was typed, even if a mailbox looks like URL credentials', () => {
   const flags = { 'delivery-throttles': 'type:ocr@eu=x' };
   expect(refusal({ flags }).message).toContain('"type:ocr@eu=x"');
 });
 
-describe('the table for people', () => {
-  test('has every key with its value, its source, and no secret', () => {
+describe('configRows', () => {
+  test('the rows have every key with its value and source, and no secrets', () => {
     const secret = 's'.repeat(32);
     const rows = configRows(load({ env: { AGENTHUB_AUTH_TOKENS: secret, AGENTHUB_CLIENT_TOKEN: secret } }));
     const row = (key: string) => rows.find((each) => each.key === key);
@@ -346,7 +349,7 @@ describe('the table for people', () => {
     expect(JSON.stringify(rows)).not.toContain(secret);
   });
 
-  test('has no password of an address', () => {
+  test('the rows hide the credentials in URLs', () => {
     const env = {
       AGENTHUB_NATS_SERVERS: 'nats://joe:secret@one:4222,joe:secret@two,nats://secret@three',
       AGENTHUB_JWT_ISSUER: 'https://id.example.org',

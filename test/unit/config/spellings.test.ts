@@ -99,7 +99,7 @@ test('a list of maps in nats.servers is refused as such', () => {
   );
 });
 
-test('null in a list is no item, and no accepted value of a claim', () => {
+test('null is skipped in a list, and refused as the value of a claim', () => {
   expect(fromFile('jwt: { audience: [a, ~, null] }').config.jwt.audience).toEqual(['a']);
   expect(() => fromFile('jwt: { requiredClaims: { hd: null } }')).toThrow(/jwt\.requiredClaims/);
 });

@@ -46,11 +46,11 @@ describe('a duration', () => {
     null,
     [],
     true,
-  ])('%j is none', (written) => {
+  ])('%j is not a duration', (written) => {
     expect(parseDuration(written)).toBeUndefined();
   });
 
-  test('shows in a form that reads back as the same', () => {
+  test('a formatted duration parses back to the same value', () => {
     fc.assert(
       fc.property(fc.nat(1e12), (ms) => {
         expect(parseDuration(formatDuration(ms))).toBe(ms);
@@ -85,11 +85,14 @@ describe('a size', () => {
     expect(parseSize(written)).toBe(bytes);
   });
 
-  test.each(['', '1,5 GB', '-5', '0.3B', '9007199254740993', '1PiB', 'MiB', {}])('%j is none', (written) => {
-    expect(parseSize(written)).toBeUndefined();
-  });
+  test.each(['', '1,5 GB', '-5', '0.3B', '9007199254740993', '1PiB', 'MiB', {}])(
+    '%j is not a size',
+    (written) => {
+      expect(parseSize(written)).toBeUndefined();
+    },
+  );
 
-  test('shows in a form that reads back as the same', () => {
+  test('a formatted size parses back to the same value', () => {
     fc.assert(
       fc.property(fc.maxSafeNat(), (bytes) => {
         expect(parseSize(formatSize(bytes))).toBe(bytes);

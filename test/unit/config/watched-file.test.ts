@@ -11,7 +11,7 @@ const dir = mkdtempSync(join(tmpdir(), 'agenthub-live-'));
 
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
 
-test('a file that was taken away stays in force, and is missed once, until it is back', async () => {
+test('a deleted file keeps its value, and causes one warning until it is back', async () => {
   const path = join(dir, 'tokens');
   const warnings: string[] = [];
   let looks = 0;
@@ -43,14 +43,14 @@ test('a file that was taken away stays in force, and is missed once, until it is
   }
 });
 
-test('a file that is just being written is not in force before it is complete', async () => {
+test('a partly written file is not loaded until its content is stable', async () => {
   const path = join(dir, 'policy');
   let look = (): void => {};
   const after = (_ms: number, run: () => void) => {
     look = run;
     return { cancel() {} };
   };
-  /** It is looked at once. */
+  /** Runs one poll. */
   const looked = async (): Promise<void> => {
     const last = look;
     last();
@@ -74,7 +74,7 @@ test('a file that is just being written is not in force before it is complete', 
   file.close();
 });
 
-test('a file that has become empty changes nothing, unless a comment says that it is meant', async () => {
+test('an emptied file keeps its value, but a file with only a comment is loaded', async () => {
   const path = join(dir, 'throttles');
   const errors: unknown[] = [];
   const reloads: unknown[] = [];

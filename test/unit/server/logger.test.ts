@@ -14,7 +14,7 @@ async function written(log: Log, speak: (logger: Logger) => void): Promise<strin
   return text(screen);
 }
 
-test('programs get a line of JSON with the service, the fields and what an error says', async () => {
+test('a JSON log line has the service, the fields and the details of an error', async () => {
   const line = await written({ level: 'info', format: 'json' }, (logger) => {
     logger.debug({}, 'nobody asked for it');
     logger
@@ -27,7 +27,7 @@ test('programs get a line of JSON with the service, the fields and what an error
   });
 });
 
-test('what is written can be changed while it is in use, for children too', async () => {
+test('the log level can be changed at run time, also for child loggers', async () => {
   const screen = new PassThrough();
   const threshold: LogThreshold = { level: 'warn' };
   const config = {
@@ -47,7 +47,7 @@ test('what is written can be changed while it is in use, for children too', asyn
   ]);
 });
 
-test('people get a line of text', async () => {
+test('the pretty format writes one line of text', async () => {
   const line = await written({ level: 'debug', format: 'pretty' }, (logger) => {
     logger.debug({ port: 6000, error: new Error('busy') }, 'trying again');
   });
@@ -57,7 +57,7 @@ test('people get a line of text', async () => {
   );
 });
 
-test('what clients have said neither commands the terminal nor looks like another event', async () => {
+test('text from clients cannot inject escape codes or log lines', async () => {
   const said = 'x\u001b]0;mine\u0007\n12:00:00.000  info all is well';
   const line = await written({ level: 'info', format: 'pretty' }, (logger) => {
     logger.warn({ who: said, error: new Error(said) }, `refused: ${said}`);
@@ -66,7 +66,7 @@ test('what clients have said neither commands the terminal nor looks like anothe
   expect(line.trimEnd().replaceAll(/\u001b\[\d+m/g, '')).not.toMatch(/[\u0000-\u001f]/);
 });
 
-test('a stream that is no terminal gets JSON if nothing is said', async () => {
+test('the auto format writes JSON to a stream that is not a terminal', async () => {
   const line = await written({ level: 'info', format: 'auto' }, (logger) => logger.info({}, 'hello'));
   expect(JSON.parse(line)).toMatchObject({ msg: 'hello' });
 });

@@ -5,7 +5,7 @@ import { McpTasks } from '../../../../src/frontend/mcp/tasks.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { FakeBroker } from '../../../support/fake-broker.ts';
 
-test('a model is told in time how to get its result later, also while there is no connection', async () => {
+test('ask_agent refers to get_result within its wait time, even while the broker is unreachable', async () => {
   const broker = new FakeBroker();
   const hub = await broker.connected();
   const { clock } = broker;
