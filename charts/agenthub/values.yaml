@@ -32,9 +32,10 @@ operator:
   # Whether the operator updates the CustomResourceDefinition of BrokerCluster at startup. Helm never upgrades CRDs.
   manageDefinition: true
   logLevel: info
+  # Enough for a hundred clusters; see docs/kubernetes.md.
   resources:
-    requests: { cpu: 50m, memory: 128Mi }
-    limits: { memory: 256Mi }
+    requests: { cpu: 50m, memory: 192Mi }
+    limits: { memory: 384Mi }
   podAnnotations: {}
   podLabels: {}
   nodeSelector: {}
