@@ -20,8 +20,6 @@ const RECORD_VERSION = SCHEDULE_VERSION;
  * ```
  */
 export const ENTRY_HEADER = 36;
-/** The offset of the id hash in an entry. */
-export const ID_HASH = 12;
 
 /** The properties of an entry that the broker uses. They are followed by the envelope as it was received. */
 export interface EntryHead {

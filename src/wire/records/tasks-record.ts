@@ -1,15 +1,7 @@
 import { Kind, RECORD_TASKS } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { Entry, EntryHead } from './entry.ts';
-import {
-  ENTRY_HEADER,
-  ID_HASH,
-  isReadable,
-  SCHEDULE_VERSION,
-  unreadable,
-  versionOf,
-  writeEntry,
-} from './entry.ts';
+import { ENTRY_HEADER, isReadable, SCHEDULE_VERSION, unreadable, versionOf, writeEntry } from './entry.ts';
 import type { TextCache } from '../codec/text-cache.ts';
 
 /**
@@ -128,19 +120,6 @@ export interface TasksVisitor {
   begin(tag: number, accepted: number, entries: number, names: readonly string[]): void;
   /** `source` is the shard that forwarded the entry as its outbox message `number`, or -1. */
   entry(entry: Entry, index: number, source: number, number: number): void;
-}
-
-/** The id hashes of the `entries` in a record of tasks, four words each, as far as it can be read. */
-export function idHashesIn(bytes: Uint8Array, entries: number): Uint32Array {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-  const hashes = new Uint32Array(4 * entries);
-  let at = HEADER;
-  let word = 0;
-  while (word < hashes.length && at + ENTRY_HEADER <= bytes.length) {
-    for (let byte = ID_HASH; byte < ID_HASH + 16; byte += 4) hashes[word++] = view.getUint32(at + byte, true);
-    at += view.getUint32(at, true);
-  }
-  return hashes;
 }
 
 /**
