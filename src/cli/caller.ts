@@ -45,7 +45,8 @@ export class Caller implements Disposable {
       }),
     );
     this.current = this.clients[0]!;
-    if (token !== undefined) this.metadata.set('authorization', `Bearer ${token}`);
+    // HTTP/2 servers drop a header that ends with a space, so an empty token would count as no token.
+    if (token !== undefined) this.metadata.set('authorization', `Bearer ${token}`.trimEnd());
     if (namespace !== undefined) this.metadata.set('agenthub-namespace', namespace);
   }
 
