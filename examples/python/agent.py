@@ -3,9 +3,8 @@
     examples/python/install.sh .venv
     .venv/bin/python examples/python/agent.py localhost:50051
 
-`event_bus` needs nothing but generated stubs: publish, subscribe, answer. What was written to a subscriber counts as
-taken. `native` uses the SDK: a task stays with its worker until that has settled it, and goes to another one if the
-worker dies.
+`event_bus` needs only generated stubs. A task counts as delivered once it is written to a subscriber. `native` uses the
+SDK: a worker holds a task until it settles it, and the task is redelivered if the worker dies.
 """
 
 import sys
@@ -53,7 +52,7 @@ def event_bus(channel: grpc.Channel) -> object:
         responder_agent_id="shouter",
         priority=eventbus_pb2.PRIORITY_HIGH,
     )
-    # Acknowledged means durable: if nobody has subscribed yet, the task waits.
+    # Acknowledged means durable: if there is no subscriber yet, the task waits.
     published = bus.PublishTask(eventbus_pb2.PublishTaskRequest(task=task), timeout=DEADLINE_S)
     assert published.success, published.error
     interest = eventbus_pb2.SubscribeToTaskResultsRequest(requester_agent_id="editor", task_ids=[task_id])
@@ -63,7 +62,7 @@ def event_bus(channel: grpc.Channel) -> object:
 
 
 def native(address: str) -> object:
-    """Whoever has the capability `count-words` counts the words of a text for `author`."""
+    """A worker with the capability `count-words` counts the words of a text for `author`."""
 
     def count(task: Message, job: Job) -> int:
         job.progress(50, "counting")

@@ -1,4 +1,4 @@
-"""An agent with a small neural network that turns texts into vectors: the closer their meaning, the closer the vectors."""
+"""An agent that computes text embeddings with a small ONNX model."""
 
 import sys
 
@@ -27,7 +27,7 @@ def main(address: str, agent: str) -> None:
         tokens = numpy.array([text.ids for text in texts])
         inputs = {"input_ids": tokens, "attention_mask": mask, "token_type_ids": numpy.zeros_like(tokens)}
         [vectors] = network.run(None, inputs)
-        # The mean of the tokens' vectors, without those that only fill up shorter texts, and with length 1.
+        # Mean pooling without the padding tokens, normalized to unit length.
         sums = (vectors * mask[:, :, None]).sum(axis=1)
         return sums / numpy.linalg.norm(sums, axis=1, keepdims=True)
 

@@ -1,9 +1,9 @@
-// Package agenthub lets agents send each other tasks through AgentHub, a broker that loses none of them.
+// Package agenthub is the Go SDK of AgentHub, a message broker for AI agents.
 //
-// [Connect] gives a [Client]. With it an agent works ([Client.Work]), asks ([Client.Request]) and publishes
-// ([Client.Publish]). It reconnects by itself, and everything that was asked of it goes on.
+// [Connect] returns a [Client], which processes tasks ([Client.Work]), requests results ([Client.Request]) and
+// publishes tasks ([Client.Publish]). It reconnects automatically, and these calls continue on the new connection.
 //
-// What is missing here can be called with the generated stubs in agenthub/agenthubv1, for which a Client is the
+// Other gRPC methods can be called with the generated stubs in agenthub/agenthubv1, for which a Client is the
 // connection:
 //
 //	agenthubv1.NewAdminClient(client).ListMailboxes(ctx, &agenthubv1.ListMailboxesRequest{})

@@ -18,28 +18,29 @@ import (
 
 const (
 	connectTime = 10 * time.Second
-	// How long Close waits for the broker to acknowledge what was published and settled, and then for its farewell.
+	// How long Close waits for outstanding acknowledgements, and then for the broker to end the stream.
 	settleTime   = 5 * time.Second
 	farewellTime = time.Second
 )
 
-// Options say who connects, and how. All of them are optional.
+// Options configure a [Client]. All of them are optional.
 type Options struct {
-	// Agent is your name: that of the worker in results, and of the requester of tasks. Without it, results come to a
-	// name that nobody else has, and are lost with the program.
+	// Agent is the name of the worker in results, and the requester of tasks. Without it, results go to a generated name,
+	// and are lost when the program exits.
 	Agent string
 	// Token is the bearer token, if the broker needs one. Default: the content of the file in
 	// AGENTHUB_CLIENT_TOKEN_FILE, or else AGENTHUB_CLIENT_TOKEN.
 	Token string
-	// TokenSource gives a token that expires. It is called before each connection.
+	// TokenSource returns a token that may expire. It is called before each connection.
 	TokenSource func(context.Context) (string, error)
-	// TLS turns on TLS. &tls.Config{} trusts the system root CAs. Default: what AGENTHUB_CLIENT_TLS, _CA_FILE,
-	// _CERT_FILE, _KEY_FILE and _SERVER_NAME say.
+	// TLS enables TLS. &tls.Config{} trusts the system root CAs. Default: from AGENTHUB_CLIENT_TLS, _CA_FILE, _CERT_FILE,
+	// _KEY_FILE and _SERVER_NAME.
 	TLS *tls.Config
-	// Namespace is the one to work in, for administrators of the default namespace. Default: AGENTHUB_CLIENT_NAMESPACE.
+	// Namespace is the namespace to work in, for administrators of the default namespace. Default:
+	// AGENTHUB_CLIENT_NAMESPACE.
 	Namespace string
-	// Durability is what your tasks must survive when they are acknowledged. A broker that can't do that refuses them.
-	// Default: whatever it can.
+	// Durability is the minimum durability of published tasks. A broker that can't provide it refuses them. Default:
+	// whatever the broker provides.
 	Durability Durability
 	// Logger gets warnings and errors. Default: [slog.Default].
 	Logger *slog.Logger
@@ -49,9 +50,9 @@ type Options struct {
 type Durability int
 
 const (
-	// DurabilityMemory survives nothing: the task is lost with the process of the broker.
+	// DurabilityMemory survives nothing: the task is lost with the broker's process.
 	DurabilityMemory = Durability(pb.Durability_DURABILITY_MEMORY)
-	// DurabilityStored survives the end of that process.
+	// DurabilityStored survives a crash of the broker's process.
 	DurabilityStored = Durability(pb.Durability_DURABILITY_STORED)
 	// DurabilityReplicated survives the loss of a machine.
 	DurabilityReplicated = Durability(pb.Durability_DURABILITY_REPLICATED)
@@ -59,11 +60,11 @@ const (
 	DurabilitySynced = Durability(pb.Durability_DURABILITY_SYNCED)
 )
 
-// Client is a connection to AgentHub, which reconnects by itself. All its methods may be called at the same time.
+// Client is a connection to AgentHub that reconnects automatically. It is safe for concurrent use.
 type Client struct {
 	session *session
 	agent   string
-	// What is demanded for each publish.
+	// The minimum durability of each publish.
 	durability pb.Durability
 	log        *slog.Logger
 	inbox      *inbox
@@ -71,8 +72,9 @@ type Client struct {
 	cut context.CancelFunc
 }
 
-// Connect connects to a broker, such as localhost:50051, or to one of several, separated by commas. It tries for ten
-// seconds at most, or until ctx is done; later on, ctx has no meaning. The error is an [*Error] if the broker refuses.
+// Connect connects to a broker, such as localhost:50051, or to one of several, separated by commas. It tries for at
+// most ten seconds, or until ctx is done; ctx has no effect after Connect returns. The error is an [*Error] if the
+// broker refuses.
 //
 // An empty address stands for AGENTHUB_CLIENT_HOST or AGENTHUB_BROKER_ADDR, with the port in AGENTHUB_CLIENT_PORT or
 // AGENTHUB_BROKER_PORT, and for localhost:50051 without those.
@@ -117,12 +119,12 @@ func (c *Client) Close() error {
 	s.mu.Lock()
 	s.closing = true
 	for _, each := range s.attachments {
-		// Handlers that finish may still ask others.
+		// Keep the reply mailbox, because finishing handlers may still make requests.
 		if each != c.inbox.replies {
 			s.detach(each, ErrClosed)
 		}
 	}
-	// Work takes care that this ends.
+	// Work releases all leases after its grace period, so this wait is bounded.
 	_ = s.await(context.Background(), func() bool { return len(s.held) == 0 })
 	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
 	defer cancel()
@@ -142,7 +144,7 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Invoke makes a Client the connection of generated stubs. What the broker refuses is an [*Error].
+// Invoke implements [grpc.ClientConnInterface], for generated stubs. A refusal is an [*Error].
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
 	l, err := c.session.connected(ctx)
 	if err != nil {
@@ -156,7 +158,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	return nil
 }
 
-// NewStream makes a Client the connection of generated stubs.
+// NewStream implements [grpc.ClientConnInterface], for generated stubs.
 func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	l, err := c.session.connected(ctx)
 	if err != nil {

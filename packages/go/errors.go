@@ -18,25 +18,25 @@ import (
 // ErrClosed is returned by a [Client] that was closed.
 var ErrClosed = errors.New("agenthub: the client is closed")
 
-// Error says why the broker has refused something. [status.Code] knows its code, too.
+// Error is a refusal by the broker. It also works with [status.Code].
 type Error struct {
 	Code codes.Code
 	// Message says what happened, and what to do about it.
 	Message string
-	// Field is the one that is wrong, such as task.id, if there is one.
+	// Field is the invalid field, such as task.id, or empty.
 	Field string
-	// Limit is the one that was reached, such as limits.taskBytes, if there is one.
+	// Limit is the exceeded limit, such as limits.taskBytes, or empty.
 	Limit string
-	// RetryAfter is how long to wait before the same may succeed. 0: the broker has not said.
+	// RetryAfter is how long to wait before a retry, or 0 if the broker named no delay.
 	RetryAfter time.Duration
 }
 
 func (e *Error) Error() string { return "agenthub: " + e.Message }
 
-// GRPCStatus makes an Error what gRPC takes for one.
+// GRPCStatus makes an Error work with [status.FromError].
 func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Message) }
 
-// temporary says whether the same may succeed later. A limit may only if the broker says when.
+// temporary reports whether a retry may succeed. An exceeded limit is temporary only if the broker names a delay.
 func (e *Error) temporary() bool {
 	return e.RetryAfter > 0 || e.Code == codes.Unavailable || e.Code == codes.Aborted || e.Code == codes.DeadlineExceeded
 }
@@ -51,10 +51,10 @@ func refused(refusal *pb.Refusal) *Error {
 	}
 }
 
-// ended is the error that a stream has ended with.
+// statusError converts the gRPC status of a stream or call.
 func ended(err error, trailer metadata.MD) *Error {
 	said := status.Convert(err)
-	// A proxy that has no broker just now answers with 404, for example. Only a broker can refuse anything for good.
+	// A proxy without a backend may answer with HTTP 404. Only a refusal by a broker is permanent.
 	if strings.Contains(said.Message(), "HTTP status code") {
 		return &Error{Code: codes.Unavailable, Message: "a proxy has answered, not a broker: " + said.Message()}
 	}
@@ -96,7 +96,7 @@ func (e permanentError) Error() string {
 
 func (e permanentError) Unwrap() error { return e.cause }
 
-// Permanent marks an error that a handler returns: another attempt would fail as well, so there is none.
+// Permanent marks a handler's error as not retryable, so that the task is dead-lettered at once.
 func Permanent(err error) error { return permanentError{err} }
 
 type laterError struct {
@@ -113,8 +113,8 @@ func (e laterError) Error() string {
 
 func (e laterError) Unwrap() error { return e.cause }
 
-// RetryLater marks an error that a handler returns because a model or a site is busy. The task comes again after that
-// time, and loses no attempt. 0, as of a missing header, stands for a second.
+// RetryLater marks a handler's error as temporary, such as a rate limit. The task is requeued for the given time
+// without using an attempt. 0, which a missing header may become, means one second.
 func RetryLater(after time.Duration, err error) error {
 	if after <= 0 {
 		after = time.Second

@@ -19,14 +19,14 @@ import (
 // dialer connects to one of several brokers.
 type dialer struct {
 	addresses []string
-	// Where to begin, so that not all programs begin with the same broker.
+	// The index of the first address to try. It is random, to spread clients over the brokers.
 	first     int
 	tls       func() (*tls.Config, error)
 	namespace string
 	token     func(context.Context) (string, error)
 }
 
-// newDialer takes from the environment what the arguments leave open.
+// newDialer completes the arguments from the environment.
 func newDialer(address string, options *Options, env environment) (d dialer, err error) {
 	d = dialer{
 		tls:       fixedTLS(options.TLS),
@@ -58,8 +58,8 @@ func newDialer(address string, options *Options, env environment) (d dialer, err
 	return d, checkText("the namespace", d.namespace)
 }
 
-// dial gives a connection to an address or, if it is empty, to one of our own: after each failure the next one. What it
-// returns with it adds what each call has to say of us.
+// dial connects to address or, if it is empty, to a configured address, moving to the next one after each failure. The
+// returned function adds the token and the namespace to the context of a call.
 func (d *dialer) dial(ctx context.Context, address string, failures int) (*grpc.ClientConn, func(context.Context) context.Context, error) {
 	if address == "" {
 		address = d.addresses[(d.first+failures)%len(d.addresses)]
@@ -86,7 +86,7 @@ func (d *dialer) dial(ctx context.Context, address string, failures int) (*grpc.
 	conn, err := grpc.NewClient(address,
 		grpc.WithTransportCredentials(security),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
-		// The session says again what has to be said.
+		// The session does its own resending.
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
 	)
@@ -94,18 +94,18 @@ func (d *dialer) dial(ctx context.Context, address string, failures int) (*grpc.
 	return conn, outgoing, err
 }
 
-// link is a connection, and what waits to be sent on it. What is said to no link is lost: who needs an answer says it
-// again on the next one.
+// link is a connection with its queue of outgoing frames. Frames for a nil link are dropped: senders that need an
+// acknowledgement resend on the next connection.
 type link struct {
 	conn     *grpc.ClientConn
 	outgoing func(context.Context) context.Context
 	leave    func()
 	wake     chan struct{}
 	welcomed bool
-	// Whether the broker stops, and we finish what we have.
+	// Whether the broker is draining, and running tasks are being finished.
 	draining bool
 	frames   []*pb.ClientFrame
-	// The last of them, if batches may join it, and its size.
+	// The last frame, if more batches may be added to it, and its size.
 	open *pb.ClientFrame
 	size int
 }
@@ -118,8 +118,8 @@ func (l *link) say(frame *pb.ClientFrame) {
 	l.signal()
 }
 
-// batch adds a call. Those that gather while others are sent go into one frame, which is what makes them fast. Nothing
-// else joins them: the fields of a frame are read in the order of their numbers, not in that in which they were said.
+// batch queues a call. Queued publishes and settlements are merged into one frame, for throughput. Nothing else is
+// merged, because the broker handles the fields of a frame in field number order, not in send order.
 func (l *link) batch(c *call, limits *pb.Limits) {
 	if c.frame.Cancel != nil {
 		l.say(c.frame)

@@ -31,7 +31,7 @@ const (
 	OutcomeFailed    = Outcome(pb.Outcome_OUTCOME_FAILED)
 	OutcomeCancelled = Outcome(pb.Outcome_OUTCOME_CANCELLED)
 	OutcomeExpired   = Outcome(pb.Outcome_OUTCOME_EXPIRED)
-	// OutcomeDelivered is that of tasks for listeners and for agents of the event bus, which don't answer.
+	// OutcomeDelivered is the outcome of tasks for listeners and event bus agents, which send no result.
 	OutcomeDelivered = Outcome(pb.Outcome_OUTCOME_DELIVERED)
 )
 
@@ -41,51 +41,49 @@ func (o Outcome) String() string {
 
 // TaskInput is a task to publish. Only To is required.
 type TaskInput struct {
-	// To is an agent (planner), whoever has a capability (type:summarize), or all agents that are there now (*).
+	// To is an agent (planner), a capability (type:summarize), or all attached agents (*).
 	To string
 	// Payload is bytes, text, or anything that [encoding/json.Marshal] encodes without loss. Other values are refused.
 	Payload any
-	// ContentType is the media type of the payload. Default: what the payload is.
+	// ContentType is the media type of the payload. Default: derived from the payload.
 	ContentType string
-	// ID names the task within its mailbox: to publish it again has no effect. Default: a new one.
+	// ID is the idempotency key within the mailbox: publishing it again has no effect. Default: a generated ID.
 	ID string
-	// KeepResult has the broker keep the result, a day by default, so that a request with the same ID gets it again.
+	// KeepResult keeps the result, for a day by default, so that a request with the same ID gets it again.
 	KeepResult bool
 	// Type is the kind of work. Default: the capability.
 	Type string
-	// Requester is the agent that gets the result. Default: nobody. A request sets it.
+	// Requester is the agent that gets the result. Default: none. Request sets it.
 	Requester string
 	// Priority is medium by default.
 	Priority Priority
-	// Delay is how long the task waits before anybody gets it.
+	// Delay is the delay before the first delivery.
 	Delay time.Duration
-	// TTL is when to give up on the task, from now on. A worker that has it may finish it.
+	// TTL is the time from now after which the task expires. A running attempt may finish.
 	TTL time.Duration
-	// MaxAttempts is how many may fail before the task becomes a dead letter. Default: 5, unless the broker is told
-	// otherwise.
+	// MaxAttempts is the number of attempts before the task is dead-lettered. Default: the broker's setting, normally 5.
 	MaxAttempts int
-	// Backoff is the pause after the first attempt. It doubles each time.
+	// Backoff is the delay after the first attempt. It doubles with each attempt.
 	Backoff time.Duration
-	// MaxRun is how long an attempt may take. Default: as long as its worker lives.
+	// MaxRun is the time limit of one attempt. Default: the broker's setting, normally none.
 	MaxRun time.Duration
-	// Headers are small facts beside the payload, such as the tenant.
+	// Headers are metadata that is delivered with the payload, such as the tenant.
 	Headers map[string]string
-	// ContextID is the conversation that the task belongs to.
+	// ContextID is the conversation that the task belongs to. It is copied to the result.
 	ContextID string
-	// Repeat has the task done again and again, until it is cancelled. Each run is a task of its own, whose ID ends with
-	// its time.
+	// Repeat runs the task on a schedule until it is cancelled. Each run is a separate task, whose ID ends with its time.
 	Repeat *Repeat
 }
 
-// Repeat is when a task is done again.
+// Repeat is the schedule of a repeating task.
 type Repeat struct {
 	// Cron has a minute, hour, day of the month, month and weekday; or six fields, with seconds first.
 	Cron string
-	// TimeZone is one of IANA, such as Europe/Berlin. Default: UTC.
+	// TimeZone is an IANA time zone, such as Europe/Berlin. Default: UTC.
 	TimeZone string
 }
 
-// message is the task as the broker gets it.
+// message converts the task to its protobuf message.
 func (t TaskInput) message() (*pb.Task, error) {
 	payload, contentType, err := encode("payload", t.Payload)
 	if err != nil {
@@ -101,7 +99,7 @@ func (t TaskInput) message() (*pb.Task, error) {
 		}
 	}
 	if t.ID == "" {
-		// With an ID it can be said again, and is accepted once.
+		// An ID makes resending idempotent.
 		t.ID = rand.Text()
 	}
 	task := &pb.Task{
@@ -137,7 +135,7 @@ func (t TaskInput) message() (*pb.Task, error) {
 	return task, err
 }
 
-// Task is what a handler works on, and what a listener hears.
+// Task is a task as delivered to a handler or a listener.
 type Task struct {
 	ID          string
 	To          string
@@ -147,17 +145,17 @@ type Task struct {
 	ContentType string
 	Headers     map[string]string
 	ContextID   string
-	// Attempt is 1 for the first one.
+	// Attempt is the attempt number, from 1.
 	Attempt int
-	// AcceptedAt is when the broker has got it.
+	// AcceptedAt is when the broker accepted the task.
 	AcceptedAt time.Time
 
-	// Undefined where there is nothing to do, and in tests of handlers.
+	// Nil for listeners, lookups, and unit tests of handlers.
 	job *job
 }
 
-// Decode reads the payload as JSON, or text into a *string. If a handler returns its error, the task fails for good,
-// because another attempt would read the same.
+// Decode reads the payload as JSON, or text into a *string. If a handler returns its error, the task fails permanently,
+// because a retry would get the same payload.
 func (t *Task) Decode(into any) error {
 	if err := decode("payload", t.Payload, t.ContentType, into); err != nil {
 		return Permanent(fmt.Errorf("the payload of the task can't be read: %w", err))
@@ -165,15 +163,15 @@ func (t *Task) Decode(into any) error {
 	return nil
 }
 
-// Progress tells who asked how far the work is, in percent, and what there is so far: bytes, text, a
-// JSON-serializable value, or nil. Some reports may get lost, so say everything each time.
+// Progress reports progress to the requester. data is partial output: bytes, text, a JSON-serializable value, or nil.
+// Reports may be dropped, so send the whole output so far each time.
 func (t *Task) Progress(percent int, message string, soFar any) {
 	if t.job != nil {
 		t.job.progress(percent, message, soFar)
 	}
 }
 
-// Extend asks for so much time from now on, if the task has a MaxRun.
+// Extend extends the time limit to the given duration from now, if the task has a MaxRun.
 func (t *Task) Extend(by time.Duration) {
 	if t.job != nil {
 		t.job.session.extend(t.job.lease, by)
@@ -195,7 +193,7 @@ func taskOf(task *pb.Task, attempt uint32, acceptedAtMs int64) *Task {
 	}
 }
 
-// Result is how a task has ended.
+// Result is the result of a task.
 type Result struct {
 	TaskID string
 	// To is the mailbox that the task was sent to.
@@ -207,7 +205,7 @@ type Result struct {
 	Executor    string
 	Payload     []byte
 	ContentType string
-	// Error says what went wrong.
+	// Error is why the task did not succeed.
 	Error string
 	// Attempts is how often the task was delivered.
 	Attempts   int
@@ -237,14 +235,14 @@ func resultOf(result *pb.Result) *Result {
 	}
 }
 
-// Progress is what a worker has said about a task.
+// Progress is a worker's progress report.
 type Progress struct {
 	// Executor is the agent that does the work.
 	Executor string
 	// Percent is from 0 to 100.
 	Percent int
 	Message string
-	// Payload is what there is so far.
+	// Payload is the partial output.
 	Payload     []byte
 	ContentType string
 }

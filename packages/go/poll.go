@@ -13,16 +13,16 @@ import (
 )
 
 var (
-	// When to ask the broker for the first time what became of a request.
+	// The delay before a request first looks up its task.
 	lookTime = 5 * time.Second
-	// How long the result of a task that has ended may take to arrive.
+	// How long the result of an ended task may take to arrive.
 	arrivalTime = 30 * time.Second
 )
 
 const (
 	maxLookTime = time.Minute
 	callTime    = 10 * time.Second
-	// How many requests at a time ask what became of their tasks. Thousands would leave the broker no time for the tasks.
+	// Maximum concurrent task lookups by requests. Thousands would overload the broker.
 	lookers = 8
 	// The interval of a follower while the progress changes, and the interval that it backs off to otherwise.
 	minFollowInterval = 100 * time.Millisecond
@@ -74,7 +74,7 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 			return
 		}
 		found, err := p.getTask(ctx)
-		// A dead letter's stored result lacks the payload of the pushed one, so the push gets until the next call.
+		// A dead letter's stored result lacks the payload of the pushed one, so wait for the push until the next call.
 		if awaitsPush && found.GetTask().GetState() == pb.TaskState_TASK_STATE_DEAD {
 			awaitsPush, pause = false, lookTime
 			continue
@@ -128,7 +128,7 @@ func (p poller) getTask(ctx context.Context) (*pb.GetTaskResponse, error) {
 	})
 }
 
-// ends are the states after which a task has no other result.
+// finalStates are the states after which a task has no other result.
 var ends = map[pb.TaskState]bool{
 	pb.TaskState_TASK_STATE_SUCCEEDED: true,
 	pb.TaskState_TASK_STATE_FAILED:    true,
@@ -143,7 +143,7 @@ func (p poller) whyMissing(view *pb.TaskView, err error) string {
 	switch {
 	case status.Code(err) == codes.NotFound:
 		return "is lost: ask again"
-	// Nobody else can have asked for a generated ID.
+	// Only this request knows a generated ID, so no other can have consumed the result.
 	case p.chosen && ends[view.GetState()]:
 		return "has ended, and its result was taken before: choose another ID"
 	}

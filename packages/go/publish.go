@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// When a batch is large enough to be as fast as it gets.
+	// The batch size above which throughput no longer improves.
 	batchBytes = 256 << 10
-	// How much may be published and not acknowledged. Then publishing waits.
+	// Bytes of unacknowledged tasks above which publishing blocks.
 	maxUnacknowledged = 16 << 20
-	// The feature level of the first brokers that can repeat tasks.
+	// The lowest feature level that supports schedules.
 	repeatLevel = 2
 )
 
@@ -44,21 +44,21 @@ func (d Duplicate) String() string {
 	return "unknown"
 }
 
-// Receipt says what became of a published task.
+// Receipt is the outcome of publishing a task.
 type Receipt struct {
 	ID string
-	// Recipients is how many agents have got it, if it was for all of them.
+	// Recipients is how many agents got a copy of a broadcast.
 	Recipients int
-	// Err says why it was not accepted. Nil: it was.
+	// Err is why the task was not accepted, or nil.
 	Err error
 	// Duplicate says whether the ID of an accepted task was already in use.
 	Duplicate Duplicate
 }
 
-// Publish returns when the broker has stored the task. What is refused for a while, as by a full mailbox, is published
-// again until ctx is done.
+// Publish returns when the broker has stored the task. Temporary refusals, as by a full mailbox, are retried until ctx
+// is done.
 //
-// After an error of ctx, the task may have been accepted all the same. With an ID of your own you can publish it again.
+// After a ctx error, the task may still have been accepted. With an ID of your own, it is safe to publish it again.
 func (c *Client) Publish(ctx context.Context, task TaskInput) (Receipt, error) {
 	receipts, err := c.publish(ctx, []TaskInput{task})
 	if err != nil {
@@ -67,8 +67,8 @@ func (c *Client) Publish(ctx context.Context, task TaskInput) (Receipt, error) {
 	return receipts[0], receipts[0].Err
 }
 
-// PublishBatch publishes many tasks at once, which is much faster. There is a receipt for each, also if some were
-// refused; the error is that of the first of these.
+// PublishBatch publishes many tasks at once, which is much faster. It returns a receipt for each task, even if some
+// were refused; the error is that of the first refused task.
 func (c *Client) PublishBatch(ctx context.Context, tasks []TaskInput) ([]Receipt, error) {
 	receipts, err := c.publish(ctx, tasks)
 	for i, each := range receipts {
@@ -79,8 +79,8 @@ func (c *Client) PublishBatch(ctx context.Context, tasks []TaskInput) ([]Receipt
 	return receipts, err
 }
 
-// Cancel cancels a task, also one that repeats, and tells a worker that has it to stop. It returns false if the task has
-// ended before, or is not known.
+// Cancel cancels a task or a schedule, and aborts a running handler. It returns false if the task has already ended or
+// is unknown.
 func (c *Client) Cancel(ctx context.Context, mailbox, id string) (bool, error) {
 	said, err := pb.NewBrokerClient(c).CancelTask(ctx, &pb.CancelTaskRequest{Mailbox: mailbox, TaskId: id})
 	return said.GetOutcome() == pb.CancelOutcome_CANCEL_OUTCOME_CANCELLED, err
@@ -107,8 +107,8 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 	return c.offer(ctx, ctx, messages, chosen), nil
 }
 
-// offer publishes tasks, and again those that are refused for a while, until ctx is done. It waits for answers until
-// patience is done. chosen marks the tasks whose IDs the caller chose.
+// publishWithRetry publishes tasks, and retries temporary refusals until ctx is done. It waits for acknowledgements
+// until ackCtx is done. chosen marks the tasks whose IDs the caller chose.
 func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen []bool) []Receipt {
 	start := time.Now()
 	span := publishing(ctx, tasks)
@@ -177,7 +177,7 @@ func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen [
 	}
 }
 
-// answered notes an error, if there is one, beside what the broker has said before.
+// setError records err. A non-nil err is combined with an earlier refusal, and nil clears that.
 func (r *Receipt) answered(err error) {
 	if err != nil && r.Err != nil {
 		err = fmt.Errorf("%w: %w", r.Err, err)
@@ -185,9 +185,9 @@ func (r *Receipt) answered(err error) {
 	r.Err = err
 }
 
-// batch is a part of what is published together.
+// batch is the part of a publish that goes into one call.
 type batch struct {
-	// Their places in the whole.
+	// The indexes of its tasks in the publish.
 	tasks []int
 	call  *call
 	// Why it was not sent.
@@ -206,8 +206,8 @@ func (b batch) answer(patience context.Context) answer {
 	}
 }
 
-// send publishes the tasks at these places, in as few batches as make sense. It waits while too much has no answer.
-// check marks the tasks that the broker should check for duplicates.
+// send publishes the tasks at the given indexes, in as few batches as the limits allow. It blocks while too many bytes
+// are unacknowledged. check marks the tasks that the broker should check for duplicates.
 func (c *Client) send(patience context.Context, tasks []*pb.Task, check []bool, places []int) []batch {
 	s := c.session
 	s.mu.Lock()

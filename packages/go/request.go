@@ -16,23 +16,23 @@ import (
 )
 
 const (
-	// How many results may be on their way to us at a time.
+	// How many results may be in flight to this client.
 	resultWindow = 1000
 	// How many ended requests are remembered, to recognize results that come late.
 	remembered = 10_000
-	// How many progress reports may wait for a slow reader. It misses the oldest.
+	// How many progress reports are buffered for a slow reader. The oldest are dropped.
 	progressKept = 16
-	// The longest pause before another program of this agent gets a result that nobody here has asked for. It must come
-	// back to us before a request for it gives up.
+	// The longest redelivery delay of a result that this client did not request, and another program of the agent may
+	// have. It must be shorter than resultGrace, in case this client requests the result later.
 	maxStrayTime = 15 * time.Second
 )
 
-// Request publishes a task and waits for its result, also if the broker or the worker restarts meanwhile. onProgress, if
-// it is not nil, is called with what the worker says until then.
+// Request publishes a task and waits for its result, even if the broker or the worker restarts meanwhile. onProgress,
+// if not nil, is called with each progress report.
 //
-// The error is a [*TaskFailedError] if the task did not succeed. When ctx is done before it has ended, the task is cancelled. A
-// task with KeepResult and an ID goes on: ask again, also after a crash or from another program, and you get its progress
-// and the same result.
+// The error is a [*TaskFailedError] if the task did not succeed. If ctx is done first, the task is cancelled, unless it
+// has KeepResult and an ID. Such a task continues, and repeating the request, even after a crash or from another
+// program, returns its progress and the same result.
 func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(Progress)) (result *Result, err error) {
 	if input.To == "*" || input.Repeat != nil {
 		return nil, errors.New("agenthub: this task has many results: publish it with a Requester, and read its Results")
@@ -140,7 +140,7 @@ func end(result *Result) (*Result, error) {
 	return nil, &TaskFailedError{Result: result}
 }
 
-// abandon cancels a task when its publish has been answered. Also if that was an error: the broker may have it.
+// abandon cancels a task once its publish has been answered. Even after a failed publish, the broker may have the task.
 func (c *Client) abandon(task *pb.Task, accepted <-chan Receipt) {
 	s := c.session
 	cancel := func() {
@@ -165,13 +165,13 @@ func (c *Client) abandon(task *pb.Task, accepted <-chan Receipt) {
 
 type taskKey struct{ mailbox, id string }
 
-// waiter is a request that waits.
+// waiter is a pending request.
 type waiter struct {
 	key      taskKey
 	replies  *attachment
 	result   chan *Result
 	progress chan *pb.Progress
-	// Closed when the caller has given up, and the request is about to cancel its task.
+	// Closed when the caller's ctx is done, and the request is about to cancel its task.
 	done <-chan struct{}
 }
 
@@ -191,17 +191,17 @@ type inbox struct {
 	session *session
 	agent   string
 	log     *slog.Logger
-	// As many as may look at a time.
+	// A semaphore that limits concurrent task lookups.
 	looking chan struct{}
 	// Held for followSpacing by the follower whose turn it is to poll.
 	followTurn chan struct{}
 	// The rest is guarded by the lock of the session.
 	replies *attachment
 	waiting map[taskKey][]*waiter
-	// The last requests that have ended, and when their task did, if that is known.
+	// The most recently ended requests, each with the end time of its task, if known.
 	ended map[taskKey]int64
 	order []taskKey
-	// Mailboxes that nobody worked on, as the log says once.
+	// Mailboxes that were reported as having no worker.
 	idle map[string]bool
 }
 
@@ -255,7 +255,7 @@ func (b *inbox) forget(w *waiter) {
 	}
 }
 
-// cancelling reports whether a request has been given up, and has yet to cancel its task.
+// cancelling reports whether an abandoned request has yet to cancel its task.
 func (b *inbox) cancelling() bool {
 	for _, waiters := range b.waiting {
 		for _, each := range waiters {
@@ -290,7 +290,7 @@ func (b *inbox) deliver(delivery *pb.Delivery, held *lease) {
 	before, known := b.ended[key]
 	switch {
 	case result.GetOutcome() == pb.Outcome_OUTCOME_UNSPECIFIED && (len(waiters) > 0 || known):
-		// An agent of the event bus says something before the end.
+		// An interim status from an event bus agent.
 	case len(waiters) > 0:
 		for _, each := range waiters {
 			each.result <- resultOf(result)
@@ -298,9 +298,9 @@ func (b *inbox) deliver(delivery *pb.Delivery, held *lease) {
 		delete(b.waiting, key)
 		b.remember(key, result.FinishedAtMs)
 	case known && (before == 0 || before == result.GetFinishedAtMs()):
-		// It comes late, or once more.
+		// A late or repeated result.
 	default:
-		// Another program of this agent may wait for it, or this one may ask again.
+		// Another program of this agent may wait for the result, or this one may request it again.
 		failed := failure("nobody here has asked for it", true)
 		pause := time.Second << min(delivery.Attempt, 10)
 		failed.GetFailed().RetryAfterMs = milliseconds(min(pause, maxStrayTime))
@@ -322,7 +322,7 @@ func (b *inbox) progressed(progress *pb.Progress) {
 	}
 }
 
-// unserved tells who reads the log, once, that a request waits in vain.
+// warnNoWorker logs, once per mailbox, that a request is waiting for a worker.
 func (b *inbox) unserved(mailbox string) {
 	b.session.mu.Lock()
 	defer b.session.mu.Unlock()

@@ -24,20 +24,20 @@ import (
 )
 
 const (
-	// How long to wait for a broker to answer the first time. After failures it may take longer: a broker that is slow
-	// because all its clients come back would become slower still if they all gave up and began again.
+	// The timeout of the first connection attempt. It grows after failures: a broker that is slow because all its clients
+	// reconnect at once would become slower still if they all timed out and started over.
 	answerTime  = 5 * time.Second
 	maxPatience = 4
 	// How long to wait between attempts to connect. The session is lost after ten seconds.
 	firstPause = 100 * time.Millisecond
 	maxPause   = 2 * time.Second
-	// The size from which on a frame gets no more batches.
+	// The size at which no more batches are added to a frame.
 	frameBytes = 512 << 10
-	// How long to wait if a broker refuses something for a while, and does not say how long.
+	// The retry delay after a temporary refusal that names none.
 	retryTime = 200 * time.Millisecond
-	// How often to see whether a policy allows an attachment again.
+	// How often to retry an attachment that a policy has denied.
 	barredTime = 5 * time.Second
-	// The share of its deadline in which a broker that stops lets us finish what we have.
+	// The share of a draining broker's deadline that may be used to finish running tasks.
 	drainShare = 0.8
 )
 
@@ -46,8 +46,8 @@ var (
 	errLeave  = errors.New("the broker has asked to reconnect")
 )
 
-// session is what is said to the broker and heard from it, over as many connections as it takes, as docs/protocol.md
-// explains it. What was delivered stays here, and what has no answer is said again.
+// session implements docs/protocol.md over any number of consecutive connections. It keeps its leases across
+// reconnects, and resends everything that was not acknowledged.
 type session struct {
 	dialer    dialer
 	client    string
@@ -57,32 +57,32 @@ type session struct {
 	over chan struct{}
 
 	mu sync.Mutex
-	// Signalled whenever something has changed that somebody may wait for.
+	// Signalled after each state change that a goroutine may be waiting for.
 	changed     *sync.Cond
 	id          string
 	incarnation uint32
-	// The current connection. Nil: there is none.
+	// The current connection, or nil.
 	link      *link
 	limits    *pb.Limits
 	level     uint32
 	heartbeat time.Duration
 	// Why there is no connection.
 	trouble error
-	// Where a broker that stops has sent us.
+	// The redirect address from a draining broker.
 	next string
-	// No more workers: it was closed. Then it has said goodbye.
+	// closing: Close was called, so no worker may start. saidGoodbye: the goodbye was sent.
 	closing, gone bool
-	// Why it is over.
+	// Why the session has ended.
 	err         error
 	last        uint64
 	attachments map[uint32]*attachment
-	// What was delivered and is not settled, by lease.
+	// Unsettled deliveries, by lease.
 	held map[string]*lease
-	// What has no answer yet, by number.
+	// Unacknowledged calls, by number.
 	calls map[uint64]*call
-	// Bytes of the publishes in it.
+	// The size of the publishes in calls.
 	unacknowledged int
-	// Requests that were given up before the broker had their task.
+	// How many requests were abandoned before the broker acknowledged their task.
 	abandoned  int
 	progressed func(*pb.Progress)
 }
@@ -90,11 +90,11 @@ type session struct {
 // attachment is a subscription to a mailbox.
 type attachment struct {
 	spec *pb.Attach
-	// Called for each delivery, with the session locked: it must not wait for anything.
+	// Called for each delivery, with the session locked. It must not block.
 	deliver func(*pb.Delivery, *lease)
 	// Closed when the broker has accepted it.
 	ready chan struct{}
-	// Whether a policy forbids now what it has allowed before.
+	// Whether a policy change has revoked the permission.
 	barred bool
 	// Closed when there will be no more deliveries, because of err.
 	over chan struct{}
@@ -114,19 +114,19 @@ func (a *attachment) accepted() bool {
 type lease struct {
 	id         []byte
 	attachment *attachment
-	// Ends the work, and says why. Set by who is delivered to.
+	// Cancels the handler's context with a cause. Set by the receiver of the delivery.
 	cancel context.CancelCauseFunc
-	// Until when its time was extended.
+	// The end of the last time limit extension.
 	until time.Time
 	// Whether the broker has aborted the lease, and waits for the work to stop before it frees the throttle slot.
 	aborted bool
 }
 
-// call is something that needs an answer.
+// call is a frame that needs an acknowledgement.
 type call struct {
 	frame *pb.ClientFrame
 	size  int
-	// Has room for the answer, so that nobody needs to wait for it.
+	// Buffered, so that sending the answer never blocks.
 	answer chan answer
 	// How often the call has been sent.
 	sends int
@@ -158,7 +158,7 @@ func newSession(dialer dialer, client string, log *slog.Logger) *session {
 	return s
 }
 
-// run connects again and again, until ctx is done, the session was closed, or the broker refuses it for good.
+// run reconnects until ctx is done, the session is closed, or the broker refuses it permanently.
 func (s *session) run(ctx context.Context) {
 	told := map[string]bool{}
 	for failures := 0; ; {
@@ -178,11 +178,11 @@ func (s *session) run(ctx context.Context) {
 		pause -= rand.N(pause / 2)
 		failures++
 		if refusal := (*Error)(nil); errors.As(err, &refusal) {
-			// Whoever refuses a session that it has served before may accept the next token.
+			// If an established session is refused, its token has expired, and the next one may be valid.
 			expired := welcomed && refusal.Code == codes.Unauthenticated
 			switch {
 			case refusal.Code == codes.Aborted || refusal.Field == "hello.session_id":
-				// Somebody else has it now: begin a new one.
+				// Another client has taken over the session id, so begin a new session.
 				s.mu.Lock()
 				s.id = ""
 				s.mu.Unlock()
@@ -213,18 +213,18 @@ var final = map[codes.Code]bool{
 	codes.Unimplemented:    true,
 }
 
-// converse connects, and handles what the broker says until the connection ends.
+// runConnection connects, and handles incoming frames until the connection ends.
 func (s *session) converse(ctx context.Context, failures int) (welcomed bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s.mu.Lock()
 	address := s.next
-	// If that one can't be reached, our own addresses count again.
+	// A redirect is tried once; after that the configured addresses apply again.
 	s.next = ""
 	s.mu.Unlock()
 	defer func() {
 		if address != "" && !welcomed {
-			// Who refuses us there need not be a broker at all.
+			// Hide the error's type: a refusal at a redirect address may not come from a broker, so it is not fatal.
 			err = fmt.Errorf("%s: %s", address, err)
 		}
 		s.mu.Lock()
@@ -270,7 +270,7 @@ func (s *session) converse(ctx context.Context, failures int) (welcomed bool, er
 	}
 }
 
-// introduce says first what the broker may not know.
+// sendHello sends the hello with the session's leases and attachments.
 func (s *session) introduce(l *link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -287,7 +287,7 @@ func (s *session) introduce(l *link) {
 	l.say(frame)
 }
 
-// write sends what there is to say, and the heartbeats.
+// write sends the queued frames and the heartbeats.
 func (s *session) write(ctx context.Context, l *link, stream pb.Broker_ConnectClient) error {
 	var beat time.Time
 	for {
@@ -321,7 +321,7 @@ func (s *session) write(ctx context.Context, l *link, stream pb.Broker_ConnectCl
 	}
 }
 
-// pulse renews all leases, and tells which ones there are.
+// newHeartbeat returns a heartbeat, which renews all leases and carries their count and hash.
 func (s *session) pulse() *pb.Heartbeat {
 	var hash uint32
 	for id := range s.held {
@@ -332,7 +332,7 @@ func (s *session) pulse() *pb.Heartbeat {
 	return &pb.Heartbeat{InFlight: uint32(len(s.held)), Hash: hash}
 }
 
-// leases are those of what is held, and of what is settled without an answer.
+// leases returns the held leases, and those whose settlement is not yet acknowledged.
 func (s *session) leases() [][]byte {
 	var ids [][]byte
 	for _, each := range s.held {
@@ -348,7 +348,7 @@ func (s *session) leases() [][]byte {
 	return ids
 }
 
-// hear handles a frame of the broker.
+// handleFrame handles a frame from the broker.
 func (s *session) hear(l *link, frame *pb.ServerFrame) {
 	if frame.Welcome != nil {
 		s.welcomed(l, frame.Welcome)
@@ -403,7 +403,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 		if !welcome.Resumed {
 			s.drop(each, errors.New("the broker has given the session up"))
 		} else if left := time.Until(each.until); left > 0 {
-			// It may have been lost with the connection.
+			// The extension may have been lost with the connection.
 			l.say(&pb.ClientFrame{Extend: []*pb.Extend{{Lease: each.id, RunMs: milliseconds(left)}}})
 		}
 	}
@@ -415,7 +415,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 
 func (s *session) sentAway(l *link, away *pb.GoAway) {
 	if !away.Draining {
-		// With an address, another broker would serve us better. But from here it may be out of reach.
+		// A redirect for rebalancing is ignored, because its address may be unreachable from here.
 		if away.Address == "" {
 			l.leave()
 		}
@@ -426,12 +426,12 @@ func (s *session) sentAway(l *link, away *pb.GoAway) {
 		l.leave()
 		return
 	}
-	// There may be no other broker: end first what we can.
+	// There may be no other broker, so finish running tasks first.
 	l.draining = true
 	time.AfterFunc(time.Duration(float64(away.DeadlineMs)*drainShare)*time.Millisecond, l.leave)
 }
 
-// await returns when something is so. It fails if ctx is done or the session is over before that.
+// await blocks until ready returns true. It fails if ctx is done or the session ends first. The caller holds s.mu.
 func (s *session) await(ctx context.Context, ready func() bool) error {
 	stop := context.AfterFunc(ctx, func() {
 		s.mu.Lock()
@@ -462,7 +462,7 @@ func (s *session) connected(ctx context.Context) (*link, error) {
 	return s.link, err
 }
 
-// end tells everybody that the session is over.
+// end ends the session, and fails its leases, calls and attachments with err.
 func (s *session) end(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -482,14 +482,14 @@ func (s *session) end(err error) {
 
 // ── Attachments ──────────────────────────────────────────────────────────────────────────────────
 
-// attach subscribes to a mailbox. What becomes of that is said by the channels of the attachment.
+// attach subscribes to a mailbox. The attachment's channels report the outcome.
 func (s *session) attach(spec *pb.Attach, deliver func(*pb.Delivery, *lease)) (*attachment, error) {
 	if s.err != nil {
 		return nil, s.err
 	}
 	for _, each := range s.attachments {
 		if each.spec.Mailbox == spec.Mailbox && strings.HasPrefix(spec.Mailbox, "reply:") {
-			// Each would get some of the results, and the others be missed.
+			// Two readers would each get only some of the results.
 			return nil, fmt.Errorf("agenthub: %s is read already, perhaps for requests: use another agent for one of both", spec.Mailbox)
 		}
 	}
@@ -529,7 +529,7 @@ func (s *session) attached(attached *pb.Attached) {
 	pause := max(refusal.RetryAfter, retryTime)
 	switch {
 	case refusal.temporary():
-	// Requests must not wait for ever, so they fail.
+	// A denied reply mailbox is not retried, so that requests fail instead of waiting forever.
 	case refusal.Code == codes.PermissionDenied && a.accepted() && !strings.HasPrefix(a.spec.Mailbox, "reply:"):
 		if !a.barred {
 			s.log.Error("detached, until a policy allows it again", "mailbox", a.spec.Mailbox, "error", refusal)
@@ -540,7 +540,7 @@ func (s *session) attached(attached *pb.Attached) {
 		s.detach(a, refusal)
 		return
 	}
-	// On the next connection it is said anyway.
+	// Retry only on this link. The next connection sends the attachment in its hello.
 	l := s.link
 	time.AfterFunc(pause, func() {
 		s.mu.Lock()
@@ -565,14 +565,14 @@ func (s *session) delivered(delivery *pb.Delivery) {
 	held := &lease{id: delivery.Lease, attachment: a, cancel: func(error) {}}
 	s.held[string(held.id)] = held
 	if a == nil {
-		// It has crossed our detach.
+		// The delivery raced with the detach.
 		s.settle(held, release(0))
 		return
 	}
 	a.deliver(delivery, held)
 }
 
-// drop ends what is done for a lease that is not ours any more.
+// drop forgets a lease, and cancels its handler.
 func (s *session) drop(held *lease, why error) {
 	delete(s.held, string(held.id))
 	held.cancel(why)
@@ -598,12 +598,12 @@ func (s *session) finish(lease []byte, settlement *pb.Settlement) *call {
 	return s.begin(&pb.ClientFrame{Settle: []*pb.Settle{{Settlements: []*pb.Settlement{settlement}}}})
 }
 
-// release is the settlement that hands a task back without counting an attempt.
+// release returns the settlement that requeues a task without using an attempt.
 func release(after time.Duration) *pb.Settlement {
 	return &pb.Settlement{Verdict: &pb.Settlement_Released{Released: &pb.Released{AfterMs: milliseconds(after)}}}
 }
 
-// handBack gives others what an attachment still holds. That is no attempt.
+// releaseAll requeues the tasks that an attachment still holds, without using an attempt.
 func (s *session) handBack(a *attachment) {
 	for _, each := range s.held {
 		if each.attachment == a {
@@ -638,7 +638,7 @@ func (s *session) settled(ack *pb.SettleAck) {
 			return
 		}
 		if refusal.Code == codes.ResourceExhausted && settlement.GetFailed() == nil {
-			// The result is too large, and the task still ours.
+			// The result is too large, and the lease is still held, so fail the task.
 			s.answered(ack.Batch, answer{})
 			s.finish(settlement.Lease, failure(refusal.Message, false))
 			return
@@ -648,7 +648,7 @@ func (s *session) settled(ack *pb.SettleAck) {
 	s.answered(ack.Batch, answer{})
 }
 
-// extend asks for more time.
+// extend extends the time limit of an attempt.
 func (s *session) extend(held *lease, by time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -660,7 +660,7 @@ func (s *session) extend(held *lease, by time.Duration) {
 
 // ── Calls ────────────────────────────────────────────────────────────────────────────────────────
 
-// begin says something that needs an answer, now and on each new connection until it has one.
+// startCall sends a frame, and resends it on each new connection until it is acknowledged.
 func (s *session) begin(frame *pb.ClientFrame) *call {
 	s.last++
 	for _, each := range frame.Publish {
@@ -687,7 +687,7 @@ func (s *session) begin(frame *pb.ClientFrame) *call {
 
 func (s *session) say(number uint64) {
 	c := s.calls[number]
-	// Before the welcome, nobody knows how much the broker takes at once.
+	// The broker's limits are unknown until the welcome.
 	if c == nil || s.link == nil || !s.link.welcomed {
 		return
 	}
@@ -709,10 +709,10 @@ func (s *session) say(number uint64) {
 	s.link.batch(c, s.limits)
 }
 
-// taskBytes is the most that a payload may have.
+// taskBytes returns the maximum payload size.
 func (s *session) taskBytes() int { return int(cmp.Or(s.limits.GetTaskBytes(), math.MaxInt32)) }
 
-// repeat says something again that was refused for a while.
+// retryAfter resends a call after a temporary refusal.
 func (s *session) repeat(number uint64, after time.Duration) {
 	time.AfterFunc(max(after, retryTime), func() {
 		s.mu.Lock()

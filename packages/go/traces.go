@@ -14,7 +14,8 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// begin starts a span for what is done with a task, with the provider that the program has set. Without one, it is no span.
+// startSpan starts a span for an operation on a task, with the global provider. Without a provider, the span is a
+// no-op.
 func begin(ctx context.Context, what string, kind trace.SpanKind, task *pb.Task) (context.Context, trace.Span) {
 	name := strings.TrimSuffix(what+" task:"+task.Type, ":")
 	ctx, span := otel.Tracer("agenthub").Start(ctx, name, trace.WithSpanKind(kind))
@@ -39,20 +40,20 @@ func fail(span trace.Span, err error) {
 	span.SetStatus(codes.Error, err.Error())
 }
 
-// headersOf are those that name the span of ctx, if there is one.
+// headersOf returns the trace context headers for the span of ctx, if there is one.
 func headersOf(ctx context.Context) map[string]string {
 	headers := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, headers)
 	return headers
 }
 
-// spanOf is the span that headers name.
+// spanOf returns the span context in the headers.
 func spanOf(headers map[string]string) trace.SpanContext {
 	ctx := propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier(headers))
 	return trace.SpanContextFromContext(ctx)
 }
 
-// publishing starts the span of a publish, and names it in the headers of the tasks.
+// startPublishSpan starts the span of a publish, and injects its context into the headers of the tasks.
 func publishing(ctx context.Context, tasks []*pb.Task) trace.Span {
 	about := &pb.Task{}
 	if len(tasks) == 1 {
@@ -61,7 +62,7 @@ func publishing(ctx context.Context, tasks []*pb.Task) trace.Span {
 	ctx, span := begin(ctx, "publish", trace.SpanKindProducer, about)
 	if named := headersOf(ctx); len(named) > 0 {
 		for _, each := range tasks {
-			// The former ones are the caller's.
+			// Copy the headers, because the map belongs to the caller.
 			headers := maps.Clone(named)
 			for name, value := range each.Headers {
 				if named[name] == "" {

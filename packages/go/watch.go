@@ -12,10 +12,10 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// How long to wait before asking for further events.
+// The polling interval of Watch.
 const watchPause = 250 * time.Millisecond
 
-// TaskState is what the broker knows of a task.
+// TaskState is the state of a task.
 type TaskState int
 
 const (
@@ -26,10 +26,10 @@ const (
 	StateFailed    = TaskState(pb.TaskState_TASK_STATE_FAILED)
 	StateCancelled = TaskState(pb.TaskState_TASK_STATE_CANCELLED)
 	StateExpired   = TaskState(pb.TaskState_TASK_STATE_EXPIRED)
-	// StateDead is that of a dead letter: the broker has given the task up.
+	// StateDead is the state of a dead letter.
 	StateDead      = TaskState(pb.TaskState_TASK_STATE_DEAD)
 	StateDelivered = TaskState(pb.TaskState_TASK_STATE_DELIVERED)
-	// StateFinished is that of a task that has ended, and whose outcome the broker no longer remembers.
+	// StateFinished is the state of an ended task whose outcome the broker no longer remembers.
 	StateFinished = TaskState(pb.TaskState_TASK_STATE_FINISHED)
 )
 
@@ -37,25 +37,25 @@ func (s TaskState) String() string {
 	return strings.ToLower(strings.TrimPrefix(pb.TaskState(s).String(), "TASK_STATE_"))
 }
 
-// TaskEvent is something that has happened to a task.
+// TaskEvent is a state change of a task.
 type TaskEvent struct {
-	// At is when, by the clock of the broker.
+	// At is the time of the event, by the broker's clock.
 	At time.Time
-	// State is what the task is from now on: queued or delayed when it has arrived, and when an attempt is over and another
-	// one will follow; running when a worker gets it; then how it has ended.
+	// State is the new state: queued or delayed after a publish and before a retry, running after a delivery, and finally
+	// the outcome.
 	State TaskState
 	ID    string
 	// To is the mailbox that the task was sent to.
 	To        string
 	Type      string
 	Requester string
-	// Executor is the agent that works on it, or has done so until now.
+	// Executor is the agent that holds the task, or held it until this event.
 	Executor string
-	// Attempt is the one that this is about, from 1.
+	// Attempt is the attempt number, from 1.
 	Attempt int
-	// Error says why an attempt has failed, or the task was given up or cancelled.
+	// Error is why the attempt failed, or the task was dead-lettered or cancelled.
 	Error string
-	// Task is there when it has arrived.
+	// Task is set in the first event of a task.
 	Task *Task
 }
 
@@ -77,11 +77,11 @@ func eventOf(event *pb.TaskEvent) TaskEvent {
 	return seen
 }
 
-// Watch tells what happens to the tasks of a mailbox, from the moment when it returns: they arrive, are being worked on,
-// and end. They wait for workers as if nobody watched. With types, only tasks of these are seen.
+// Watch reports the task events of a mailbox from the moment it returns, without affecting the tasks. types, if given,
+// filter the tasks.
 //
-// The channel is closed when ctx is done or the client was closed. Events may be missing if the broker restarts, there is
-// very much to tell, or you don't read for ten seconds; the log says so.
+// The channel is closed when ctx is done or the client is closed. Events may be missing after a broker restart, under
+// high load, or if the channel is not read for ten seconds; that is logged.
 func (c *Client) Watch(ctx context.Context, mailbox string, types ...string) (<-chan TaskEvent, error) {
 	request := &pb.WatchTasksRequest{Mailbox: mailbox, Types: types}
 	if _, err := c.happened(ctx, request); err != nil {
@@ -124,7 +124,7 @@ func (c *Client) Watch(ctx context.Context, mailbox string, types ...string) (<-
 	return events, nil
 }
 
-// happened gives what there is to tell since the last time, and notes in the request where to go on.
+// pollEvents returns the events since the previous call, and advances the position in request.
 func (c *Client) happened(ctx context.Context, request *pb.WatchTasksRequest) ([]*pb.TaskEvent, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
@@ -139,12 +139,12 @@ func (c *Client) happened(ctx context.Context, request *pb.WatchTasksRequest) ([
 	return found.Events, nil
 }
 
-// Listen gives copies of the tasks of a mailbox, besides its workers, from the moment when it returns. With types, only
-// those of these types. What you have not read yet waits in memory. The channel is closed when ctx is done or the client
-// was closed.
+// Listen returns copies of the tasks of a mailbox, in addition to its workers, from the moment it returns. types, if
+// given, filter the tasks. Unread copies are buffered in memory. The channel is closed when ctx is done or the client
+// is closed.
 //
-// Listen only where somebody works: without a worker, a task is done when its listeners have it, and has no result. To look
-// on, use [Client.Watch].
+// In a mailbox without workers, a task ends without a result when its listeners have received it. To observe tasks
+// without affecting them, use [Client.Watch].
 func (c *Client) Listen(ctx context.Context, mailbox string, types ...string) (<-chan *Task, error) {
 	spec := &pb.Attach{Mailbox: mailbox, Types: types, Listener: true, Agent: c.agent}
 	if err := cmp.Or(checkText("mailbox", mailbox), checkText("types", types...)); err != nil {

@@ -20,34 +20,35 @@ const (
 	defaultGrace       = 10 * time.Second
 )
 
-// How long a handler may go on after its ctx has ended before the next task begins beside it.
+// How long a handler keeps its slot after its ctx has ended.
 var heedTime = 10 * time.Second
 
-// Handler works on a task. What it returns is the result: bytes, text, or a JSON-serializable value. After an
-// error the task comes again, until its attempts are used up; see [Permanent] and [RetryLater].
+// Handler processes a task. Its return value is the result: bytes, text, or a JSON-serializable value. After an error
+// the task is retried until its attempts are used up; see [Permanent] and [RetryLater].
 //
-// ctx ends when the result is of no use any more, as the task was cancelled, given to another worker, or handed back.
-// What a handler returns after that is no result.
+// ctx ends when the task is cancelled, redelivered to another worker, or requeued. What the handler returns after that
+// is discarded.
 type Handler func(ctx context.Context, task *Task) (any, error)
 
-// WorkOptions say how to work. All of them are optional.
+// WorkOptions configure [Client.Work]. All of them are optional.
 type WorkOptions struct {
 	// Concurrency is how many handlers run at a time. A handler whose ctx has ended counts until it returns, for ten
 	// seconds at most. Default: 10.
 	Concurrency int
-	// Types are those of the tasks to work on. Others stay in the mailbox. Default: all.
+	// Types are the task types to work on. Other tasks stay in the mailbox. Default: all.
 	Types []string
 	// Agent is the name of the worker in results. Default: that of the client.
 	Agent string
-	// Grace is how long handlers may go on when the work ends. Default: 10 seconds. Less than 0: not at all.
+	// Grace is how long running handlers may continue after the ctx of Work is done. Default: 10 seconds. Negative: no
+	// time.
 	Grace time.Duration
 }
 
 // Work calls the handler for each task of a mailbox: that of an agent (planner), or of a capability (type:summarize),
 // whose tasks its workers share.
 //
-// It returns when ctx is done and all handlers have returned: nil then, [ErrClosed] if the client was closed, or why the
-// broker has refused. Handlers may finish what they have begun, see [WorkOptions].
+// It returns nil when ctx is done and all handlers have returned, [ErrClosed] if the client was closed, or the broker's
+// refusal. Running handlers get time to finish; see [WorkOptions].
 func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, options *WorkOptions) error {
 	if strings.HasPrefix(mailbox, "reply:") {
 		return fmt.Errorf("agenthub: %s has no tasks: use Results", mailbox)
@@ -109,7 +110,7 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 	if err := cmp.Or(checkText("mailbox", mailbox), checkText("Agent", agent), checkText("Types", options.Types...)); err != nil {
 		return err
 	}
-	// Handlers outlive ctx for a while.
+	// Handlers outlive ctx by the grace period.
 	w := &worker{
 		client:   c,
 		ctx:      context.WithoutCancel(ctx),
@@ -146,14 +147,14 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 	return err
 }
 
-// handle works on what was delivered. The error is for the log.
+// handle processes a delivery. The error is only logged.
 type handle func(context.Context, *pb.Delivery, *job) (*pb.Settlement, error)
 
 type worker struct {
 	client *Client
 	ctx    context.Context
 	handle handle
-	// As many as handlers may run.
+	// A semaphore that limits the running handlers.
 	places   chan struct{}
 	heedTime time.Duration
 	running  sync.WaitGroup
@@ -172,7 +173,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 		defer s.mu.Unlock()
 		s.settle(held, settlement)
 	}()
-	// The broker gives us no more than there are places, but takes a task back before its handler has returned.
+	// The broker delivers no more tasks than there are slots, but does not count aborted handlers that are still running.
 	select {
 	case w.places <- struct{}{}:
 	default:
@@ -189,7 +190,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	defer heeded()
 	log := w.client.log.With("mailbox", held.attachment.spec.Mailbox, "attempt", delivery.Attempt)
 	settlement = failure("the handler has ended its goroutine", true)
-	// Also after a panic or runtime.Goexit the task must not stay here.
+	// The task must be settled even after a panic or runtime.Goexit.
 	defer func() {
 		if fault := recover(); fault != nil {
 			stack := string(debug.Stack())
@@ -204,7 +205,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	}
 }
 
-// awaitPlace waits for an aborted handler to free its place, and reports whether one did before ctx ended. The wait does
+// awaitSlot waits for an aborted handler to free its slot, and reports whether one did before ctx ended. The wait does
 // not use up the task's time limit.
 func (w *worker) awaitPlace(ctx context.Context, held *lease) bool {
 	s := w.client.session
@@ -218,7 +219,7 @@ func (w *worker) awaitPlace(ctx context.Context, held *lease) bool {
 	}
 }
 
-// job is what a handler can say of its task.
+// job connects a running task to its lease, for progress reports and extensions.
 type job struct {
 	session *session
 	lease   *lease

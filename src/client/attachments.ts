@@ -10,10 +10,10 @@ import type { Logger } from './logger.ts';
 import type { SendBuffer } from './send-buffer.ts';
 
 const RETRY_MS = 1_000;
-/** How often to see whether a policy allows an attachment again. */
+/** How often to retry an attachment that a policy has denied. */
 const BARRED_MS = 5_000;
 
-/** What a session subscribes to. */
+/** The parameters of an attachment. */
 export interface AttachmentSpec {
   readonly mailbox: string;
   /** Tasks that may be delivered and unfinished at a time; 0: adaptive. */
@@ -34,17 +34,17 @@ export interface Attachment {
 }
 
 interface State extends Attachment {
-  /** Whether the broker was told of it on this connection. */
+  /** Whether the attachment was sent on the current connection. */
   said: boolean;
   retry: Timer | undefined;
-  /** Whether a policy forbids now what it has allowed before. */
+  /** Whether a policy change has revoked the permission. */
   barred: boolean;
   /** Settles the promise of `attach`; undefined once the broker has answered. */
   answer: { resolve: () => void; reject: (error: HubError) => void } | undefined;
 }
 
 /**
- * The subscriptions of a session. They outlive its connections, and are made again if the broker has forgotten the
+ * The attachments of a session. They outlive its connections, and are recreated if the broker has forgotten the
  * session.
  */
 export class Attachments {
@@ -103,7 +103,7 @@ export class Attachments {
     spec.window = window;
     if (this.outbox.connected)
       return this.outbox.say(encodeFrame({ window: [{ attachment: number, window }] }));
-    // The first frame of a new connection may be on its way with the former window.
+    // The hello of a new connection may be in flight with the previous window.
     const state = this.states.get(number);
     if (state !== undefined) state.said = false;
   }
@@ -126,7 +126,7 @@ export class Attachments {
       this.states.delete(attachment);
       state.answer.reject(error);
     } else if (mayPass(error)) {
-      // The broker accepted it before the connection broke, so it is only busy now.
+      // The broker accepted the attachment earlier, so the refusal is temporary.
       this.retry(state, error.retryAfterMs ?? RETRY_MS);
     } else if (error.code === 'permission' && state.receiver.returns) {
       if (!state.barred)
@@ -162,7 +162,7 @@ export class Attachments {
     for (const state of this.states.values()) if (!state.said) this.say(state);
   }
 
-  /** Called when the session has ended: rejects what is pending, and tells all receivers. */
+  /** Called when the session has ended: rejects pending attachments, and notifies all receivers. */
   over(error: HubError): void {
     const states = [...this.states.values()];
     this.states.clear();
@@ -174,7 +174,7 @@ export class Attachments {
   }
 
   private retry(state: State, afterMs: number): void {
-    // After a reconnect, the former one may still be running.
+    // After a reconnect, the previous timer may still be running.
     state.retry?.cancel();
     state.retry = this.clock.after(afterMs, () => this.say(state));
   }

@@ -75,7 +75,7 @@ export class BatchWorker implements Receiver {
     for (const delivery of deliveries) this.complete(delivery, answer);
   }
 
-  /** Completes one delivery. If the broker would not accept the answer, the task fails for good. */
+  /** Completes one delivery. If the broker would refuse the result, the task fails permanently. */
   complete(delivery: Delivery, answer?: Answer): void {
     try {
       checkHeaders(answer?.headers, 'result.headers');
@@ -90,10 +90,7 @@ export class BatchWorker implements Receiver {
     this.session.settler.failed(delivery, error, retry, retryAfterMs);
   }
 
-  /**
-   * Hands one delivery back; this does not count as an attempt. @param afterMs minimum delay before it is delivered
-   * again
-   */
+  /** Requeues one delivery without using an attempt. @param afterMs minimum delay before it is redelivered */
   release(delivery: Delivery, afterMs = 0): void {
     this.session.settler.released(delivery, afterMs);
   }

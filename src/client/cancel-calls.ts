@@ -38,7 +38,7 @@ export class CancelCalls {
   }
 
   /**
-   * Cancels a task. With `insist`, temporary refusals are retried until the broker answers.
+   * Cancels a task. With `retriesRefusals`, temporary refusals are retried until the broker answers.
    *
    * @throws HubError `invalid` if `mailbox` is not a mailbox, or the broker's refusal.
    */

@@ -16,8 +16,9 @@ export function names<T>(all: Readonly<Record<keyof T, true>>): ReadonlySet<stri
 }
 
 /**
- * Checks that there are no options but these: without types, a misspelt one would be ignored. `owner` is what they
- * belong to, such as `task`. @throws HubError `invalid`, naming the option, and the one that was probably meant.
+ * Refuses unknown options: in JavaScript, a misspelt one would be ignored. `owner` prefixes the field, such as `task`.
+ *
+ * @throws HubError `invalid`, naming the option and the closest known one.
  */
 export function checkNames(options: object, known: ReadonlySet<string>, owner = ''): void {
   if (typeof options !== 'object')
@@ -61,8 +62,10 @@ export function checkHeaders(headers: unknown, field: string): void {
 }
 
 /**
- * The mailbox of a capability. @throws HubError `invalid`, naming the field, also if that is the mailbox already: people
- * copy it from the command line, and nobody would work on `type:type:summarize`.
+ * The mailbox of a capability.
+ *
+ * @throws HubError `invalid`, naming the field, also if the value already has the `type:` prefix. Users copy that from
+ * the command line, and `type:type:summarize` would have no worker.
  */
 export function mailboxFor(capability: unknown, field: string): string {
   const word = name(capability, field);
@@ -77,7 +80,7 @@ export function checkHandler(value: unknown): void {
   if (typeof value !== 'function') throw bad('handler', 'must be a function');
 }
 
-/** Checks for an AbortSignal; people pass the AbortController. @throws HubError `invalid`, naming the field. */
+/** Checks for an AbortSignal, which is easily confused with its AbortController. @throws HubError `invalid`. */
 export function checkSignal(value: unknown, field: string): void {
   if (value === undefined || value === null) return;
   if (typeof value === 'object' && 'aborted' in value && 'addEventListener' in value) return;

@@ -16,7 +16,9 @@ import { checkNodeVersion } from './node-version.ts';
 import type { SessionState } from './session.ts';
 import { clientTraces } from './traces.ts';
 
-/** How to reach AgentHub. Times are in milliseconds. `address`, `token`, `tls` and `namespace` default to `env`. */
+/**
+ * Options of {@link connect}. Times are in milliseconds. `address`, `token`, `tls` and `namespace` default to `env`.
+ */
 export interface ConnectOptions {
   /**
    * A host, `host:port`, `grpc://host:port`, or any other gRPC target; in a cluster without a load balancer several of
@@ -31,8 +33,8 @@ export interface ConnectOptions {
    */
   readonly token?: Token | undefined;
   /**
-   * Turns on TLS; `{}` trusts the authorities that Node trusts. A function is called before each connection, so that
-   * renewed certificates are used.
+   * Enables TLS; `{}` trusts Node's root CAs. A function is called before each connection, so that renewed certificates
+   * are used.
    */
   readonly tls?: TlsOptions | (() => TlsOptions) | undefined;
   /** The namespace to work in, for administrators of the default namespace. */
@@ -42,7 +44,7 @@ export interface ConnectOptions {
    * ignores the environment. Default: `process.env`.
    */
   readonly env?: Environment | undefined;
-  /** Name and version of your program, shown to people. */
+  /** Name and version of your program, shown to operators. */
   readonly client?: string | undefined;
   /** Largest frame to receive, in bytes. Default: 64 MiB. */
   readonly maxFrameBytes?: number | undefined;
@@ -59,7 +61,7 @@ export interface ConnectOptions {
    * `connect` is called, if there is one.
    */
   readonly tracer?: Tracer | false | undefined;
-  /** Called when the connection breaks, and when it is back; `why` says what happened. */
+  /** Called when the connection state changes; `why` is the error that caused the change. */
   readonly onStateChange?: ((state: SessionState, why: HubError | undefined) => unknown) | undefined;
 }
 
@@ -92,7 +94,7 @@ const MIB = 1024 * 1024;
  */
 export async function connect(options: ConnectOptions = {}): Promise<Hub> {
   checkNodeVersion(process.versions.node);
-  // Without types, people pass the address alone. It would be ignored, and the program would talk to another broker.
+  // JavaScript callers may pass a bare address. Ignoring it would silently connect to the default broker.
   if (typeof options !== 'object')
     throw bad('options', "must be an object: connect({ address: 'localhost:50051' })");
   checkNames(options, CONNECT);

@@ -4,11 +4,11 @@ import type { DeliveryScan } from '../wire/native/server-frame.ts';
 
 /** Receives what is delivered to an attachment. Its methods must not throw. */
 export interface Receiver {
-  /** Whether to attach again after a policy has forbidden it for a while. What was delivered before stays valid. */
+  /** Whether to keep retrying the attachment while a policy denies it. Earlier deliveries stay valid. */
   readonly returns: boolean;
   /** Called with the deliveries of one frame, in order. */
   deliver(deliveries: Delivery[]): void;
-  /** Called when a lease was lost, so that its work has become useless. */
+  /** Called when a lease was lost, so that its work should stop. */
   aborted(delivery: Delivery, reason: string): void;
   /**
    * Called when nothing more will be delivered: the session has ended, or the broker no longer accepts the

@@ -12,7 +12,7 @@ import type { UnaryMethod } from './link.ts';
 
 /** Certificates, in PEM. */
 export interface TlsOptions {
-  /** The authorities that the broker's certificate may come from. Default: those that Node trusts. */
+  /** The CAs to trust. Default: Node's root CAs. */
   readonly ca?: Uint8Array | string | undefined;
   /** The client's own certificate and key, if the broker asks for one. */
   readonly cert?: Uint8Array | string | undefined;
@@ -24,16 +24,16 @@ export interface TlsOptions {
 const TLS = names<TlsOptions>({ ca: true, cert: true, key: true, serverName: true });
 
 /**
- * A gRPC client for the broker at `address`, in plain text without `tls`. It connects when it is first used.
+ * A gRPC client for the broker at `address`, in plaintext without `tls`. It connects when it is first used.
  *
- * @throws HubError `invalid` if there are other TLS options, or the certificates can't be used.
+ * @throws HubError `invalid` if a TLS option is unknown, or the certificates can't be used.
  */
 export function dial(address: string, tls: TlsOptions | undefined, options: ChannelOptions): Client {
   return new Client(address, credentialsOf(address, tls), {
     ...options,
     ...nameOption(address, tls),
-    // Otherwise gRPC asks the DNS for settings, also about `localhost`. Where no server answers, a program that has
-    // finished would wait for that for half a minute.
+    // Otherwise gRPC looks up a service config in the DNS, even for `localhost`. If no DNS server answers, that delays
+    // the program's exit by 30 seconds.
     'grpc.service_config_disable_resolution': 1,
   });
 }

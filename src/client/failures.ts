@@ -2,15 +2,14 @@ import { HubError, retryable } from '../std/errors.ts';
 import type { ErrorCode } from '../std/errors.ts';
 import type { TaskOutcome, TaskResult } from './messages.ts';
 
-/** Thrown by a handler: the task will never succeed. It becomes a dead letter at once. */
+/** Thrown by a handler if a retry can't succeed. The task is dead-lettered at once. */
 export class PermanentError extends Error {
   override readonly name = 'PermanentError';
 }
 
 /**
- * Thrown by a handler that can't do its task now, for example because a model or a site is busy. The task goes back
- * to its mailbox, and can be delivered again after `ms` milliseconds. This does not count as an attempt, so it never
- * happens at once: 0 and NaN, which a missing `retry-after` header becomes, stand for a second.
+ * Thrown by a handler to requeue its task for `ms` milliseconds, for example because a model is rate-limited. This uses
+ * no attempt, so it is never immediate: 0 and NaN, which a missing `retry-after` header becomes, mean one second.
  */
 export class RetryLater extends Error {
   override readonly name = 'RetryLater';
@@ -50,12 +49,12 @@ export class TaskFailedError extends HubError {
   }
 }
 
-/** Whether the program itself has given up the request: by its signal, or by closing the connection. */
+/** Whether the caller has ended the request, with its signal or by closing the connection. */
 export function isGivenUp(error: unknown): boolean {
   return error instanceof HubError && error.code === 'cancelled' && !(error instanceof TaskFailedError);
 }
 
-/** Whether a refusal is temporary. A limit (`exhausted`) is only if the broker names a delay. */
+/** Whether a refusal is temporary. `exhausted` is temporary only if the broker names a delay. */
 export function mayPass(refusal: HubError): boolean {
   return retryable(refusal) && (refusal.code !== 'exhausted' || refusal.retryAfterMs !== undefined);
 }

@@ -39,7 +39,7 @@ export class GrpcTransport implements Transport {
     this.options = options;
     this.channel = {
       'grpc.use_local_subchannel_pool': 1,
-      // The session reconnects itself, and knows what to send again.
+      // The session does its own reconnecting and resending.
       'grpc.enable_retries': 0,
       'grpc.keepalive_time_ms': 30_000,
       'grpc.keepalive_timeout_ms': 10_000,
@@ -57,7 +57,7 @@ export class GrpcTransport implements Transport {
     return new GrpcLink(client, { token, namespace }, clock, events);
   }
 
-  /** Asks for the TLS options. If that fails, as when files are being replaced, uses the last ones. */
+  /** Loads the TLS options. If that fails, as during a certificate rotation, uses the previous ones. */
   private renewed(ask: () => TlsOptions): TlsOptions {
     try {
       return (this.tls = ask());

@@ -35,9 +35,9 @@ import { withTimeout } from './timeout.ts';
 import type { Handler, Worker, WorkOptions } from './worker.ts';
 import { sizesOf, TaskWorker, WORK } from './worker.ts';
 
-/** How many ids chosen by the program are remembered as published here. */
+/** How many caller-chosen task ids are remembered as published by this connection. */
 const NAMED = 10_000;
-/** From so many requesters on, those are forgotten that wait for nothing. A broker limits the agents of a session. */
+/** Above this many requesters, idle ones are evicted, because a broker limits the agents of a session. */
 const REQUESTERS = 1_000;
 
 /** A mailbox by its name, such as `planner`, or that of a capability, such as `{ capability: 'summarize' }`. */
@@ -64,18 +64,18 @@ export interface HubOptions extends Omit<SessionOptions, 'onProgress' | 'onTaken
   readonly traces?: ClientTraces | undefined;
 }
 
-/** The first feature level of brokers that can repeat tasks. */
+/** The lowest feature level that supports schedules. */
 const REPEAT_LEVEL = 2;
 
 const GRACE_MS = 10_000;
-/** How many requests at a time look what became of their tasks. Thousands would leave the broker no time for the tasks. */
+/** Maximum concurrent task lookups by requests. Thousands would overload the broker. */
 const LOOKING = 8;
-/** How many requests at a time find out why they are late, and how long that may take. */
+/** Maximum concurrent lookups that explain a slow request, and their timeout. */
 const ASKING = 100;
 const ASKING_MS = 500;
-/** A request that waits for longer says so, if nobody is there to work on its task: the name may be wrong. */
+/** A request that waits this long logs a warning if its mailbox has no worker, because the name may be wrong. */
 const LONELY_MS = 10_000;
-/** How many mailboxes are remembered of which that was said. */
+/** How many mailboxes are remembered as already warned about. */
 const TOLD = 1_000;
 /** How long `close` waits for the results of cancelled requests, which would otherwise stay in the reply mailbox. */
 const GIVEN_UP_MS = 1_000;
@@ -83,7 +83,7 @@ const GIVEN_UP_MS = 1_000;
 /**
  * A connection to AgentHub, for any number of agents. Created by `connect`.
  *
- * When the connection breaks, it reconnects, and everything you have asked of it continues.
+ * It reconnects automatically; workers, requests and publishes continue on the new connection.
  */
 export class Hub implements AsyncDisposable {
   private readonly options: HubOptions;
@@ -93,15 +93,15 @@ export class Hub implements AsyncDisposable {
   /** Makes task ids unique to this connection. */
   private prefix: string;
   private published = 0;
-  /** The last task ids that the program has chosen itself. */
+  /** The most recent caller-chosen task ids. */
   private readonly named = new BoundedCache<true>(NAMED);
-  /** Requests that were given up and whose results have not yet arrived and been dropped. */
+  /** Abandoned requests whose late results have not yet been discarded. */
   private readonly givenUp = new Set<Promise<void>>();
   private readonly requests = new Set<Request>();
   private readonly looks = new Semaphore(LOOKING);
   private readonly poller: TaskPoller;
   private asking = 0;
-  /** Mailboxes that are known to have had nobody. */
+  /** Mailboxes that were reported as having no worker. */
   private readonly told = new BoundedCache<true>(TOLD);
   private closing: Promise<void> | undefined;
 
@@ -114,14 +114,14 @@ export class Hub implements AsyncDisposable {
     this.session = new Session(transport, {
       ...options,
       onStateChange: (state, why) => {
-        // The broker may have lost their tasks.
+        // The broker may have lost the tasks of pending requests.
         if (state === 'connected') for (const request of this.requests) request.doubt();
-        // Those that read only progress are not attached, and nobody else tells them.
+        // An inbox that only reads progress has no attachment through which it would be notified.
         if (state === 'closed' && why) for (const inbox of this.inboxes.values()) inbox.lost(why);
         changed(state, why);
       },
       onProgress: (progress) => this.progressed(progress),
-      // A clone gives its tasks the same ids, and the broker would take ours for its own.
+      // A clone of this process generates the same ids, so the broker would drop our tasks as duplicates.
       onTaken: () => (this.prefix = fresh()),
     });
   }
@@ -136,16 +136,16 @@ export class Hub implements AsyncDisposable {
     return this.session.open();
   }
 
-  // ── Asking ───────────────────────────────────────────────────────────────────────────────────
+  // ── Publishing and requests ──────────────────────────────────────────────────────────
 
   /**
-   * Publishes a task. Resolves when the broker has stored it, as durably as the handle says.
+   * Publishes a task. Resolves when the broker has stored it, with the durability that the handle reports.
    *
-   * While the broker can't accept it (a full mailbox, a broken connection), this retries; with `retry: false` a
-   * refusal is final. Tasks for the same mailbox keep their order, unless one is retried.
+   * Temporary failures, such as a full mailbox or a lost connection, are retried; with `retry: false` a refusal is
+   * final. Tasks for the same mailbox keep their order, unless one is retried.
    *
    * @throws HubError `invalid` with the field; `exhausted` with the limit and a delay; `deadline` if there was no
-   *   acknowledgement in time: the task may have been accepted.
+   * acknowledgement in time, in which case the task may have been accepted.
    */
   async publish(
     task: TaskInput,
@@ -181,7 +181,8 @@ export class Hub implements AsyncDisposable {
    */
   request(task: TaskInput, options: RequestOptions = {}): Promise<TaskResult> {
     const answer: Promise<TaskResult> = this.answer(task, options).catch((error: unknown) => {
-      // A cancelled handler that has asked for two things awaits only the first. The other must not end its process.
+      // A cancelled handler with two pending requests awaits only the first. Avoid an unhandled rejection of the
+      // second.
       if (isGivenUp(error)) answer.catch(() => {});
       throw error;
     });
@@ -242,13 +243,13 @@ export class Hub implements AsyncDisposable {
   }
 
   /**
-   * The results for an agent that no `request` waits for, until you leave the loop. A result is acknowledged when
-   * you ask for the next one, so after a crash it is delivered again.
+   * Iterates over the results for an agent that no `request` waits for. A result is acknowledged when you ask for the
+   * next one, so after a crash it is redelivered.
    *
-   * Results that are not read for a while may go back to the broker, in case another connection waits for them. They
-   * come again within ten minutes.
+   * Results that stay unread may be returned to the broker, in case another connection waits for them. They are
+   * redelivered within ten minutes.
    *
-   * @throws HubError `invalid` if neither this nor the connection names an agent.
+   * @throws HubError `invalid` if neither the argument nor the connection names an agent.
    */
   results(agent = this.options.agent): AsyncIterableIterator<TaskResult> {
     if (agent === '') {
@@ -267,7 +268,7 @@ export class Hub implements AsyncDisposable {
     return progress;
   }
 
-  /** Cancels a task. A worker that has it is told to stop. */
+  /** Cancels a task, and aborts its handler if it is running. */
   async cancel(task: {
     readonly mailbox?: string | undefined;
     readonly id: string;
@@ -276,7 +277,7 @@ export class Hub implements AsyncDisposable {
     const { mailbox, reason = '' } = task;
     const id = name(task.id, 'id');
     if (mailbox !== undefined) {
-      // The task may be among them.
+      // Send buffered publishes first, because the task may be among them.
       this.session.publisher.speak();
       return this.session.calls.cancel(mailbox, id, reason);
     }
@@ -318,7 +319,7 @@ export class Hub implements AsyncDisposable {
     return browse((request) => this.call(Broker.method.listTasks, request), query, missing);
   }
 
-  // ── Working ──────────────────────────────────────────────────────────────────────────────────
+  // ── Workers ──────────────────────────────────────────────────────────
 
   /** Works on a mailbox: that of an agent, or that of a capability, whose tasks are shared among its workers. */
   async work(mailbox: Mailbox, handler: Handler, options: WorkOptions = {}): Promise<Worker> {
@@ -354,8 +355,8 @@ export class Hub implements AsyncDisposable {
   }
 
   /**
-   * Receives copies of the tasks of a mailbox, besides its workers. Listen only where somebody works: without a worker,
-   * a task is done when its listeners have it, and has no result. To look on, use {@link watch}.
+   * Receives copies of the tasks of a mailbox, in addition to its workers. In a mailbox without workers, a task ends
+   * without a result when its listeners have received it. To observe tasks without affecting them, use {@link watch}.
    */
   async listen(
     mailbox: Mailbox,
@@ -370,9 +371,8 @@ export class Hub implements AsyncDisposable {
   }
 
   /**
-   * Tells what happens to the tasks of a mailbox, from the moment when this resolves: they arrive, are being worked on,
-   * and end. They wait for workers as if nobody watched. Best effort: if the broker restarts, or there is very much to
-   * tell, events may be missing, which is logged.
+   * Reports the task events of a mailbox, from the moment this resolves, without affecting the tasks. Best effort:
+   * after a broker restart or under high load, events may be missing, which is logged.
    */
   async watch(
     mailbox: Mailbox,
@@ -389,7 +389,7 @@ export class Hub implements AsyncDisposable {
     return watcher;
   }
 
-  // ── Beside the session ───────────────────────────────────────────────────────────────────────
+  // ── Unary calls and shutdown ──────────────────────────────────────────────────────────
 
   /** Calls a unary method of the broker, such as those of `Admin`. Rejects with HubError. */
   call<I extends DescMessage, O extends DescMessage>(
@@ -412,7 +412,7 @@ export class Hub implements AsyncDisposable {
     return this.close();
   }
 
-  /** Keeps a worker or a watcher until it is closed, so that `close` can close it. */
+  /** Tracks a worker or a watcher until it is closed, so that `close` can close it. */
   private keep(worker: Worker | BatchWorker | Watcher): void {
     this.workers.add(worker);
     worker.closed.catch(() => {}).finally(() => this.workers.delete(worker));
@@ -424,7 +424,7 @@ export class Hub implements AsyncDisposable {
     if (state !== 'closed') {
       const workers = [...this.workers].map((worker) => worker.close({ graceMs }));
       const givenUp = withTimeout(clock, Math.min(graceMs, GIVEN_UP_MS), Promise.all(this.givenUp));
-      // The last handlers may publish, too.
+      // Handlers may still publish, so wait for the workers first.
       const done = Promise.all([...workers, givenUp]).then(() =>
         Promise.all([publisher.whenIdle(), settler.whenAcknowledged()]),
       );
@@ -433,7 +433,7 @@ export class Hub implements AsyncDisposable {
     await this.session.close();
   }
 
-  /** Says, once for each mailbox, that a request waits because nobody works there. */
+  /** Warns, once per mailbox, that a request is waiting for a worker. */
   private async warn(fields: OutgoingTask): Promise<void> {
     const { id: task, to: mailbox } = fields;
     if (this.told.get(mailbox)) return;
@@ -443,9 +443,9 @@ export class Hub implements AsyncDisposable {
     this.options.logger.warn({ task }, `a request waits${why}`);
   }
 
-  /** Why nobody works on a task that is late, if so. */
+  /** Explains why a slow task has no worker; '' if it has one or the reason is unknown. */
   private async unserved({ id, to: mailbox }: OutgoingTask): Promise<string> {
-    // Thousands may be late at once, and then the broker has other things to do.
+    // Thousands of requests may time out at once, and must not add to the broker's load.
     if (this.state !== 'connected' || this.asking >= ASKING) return '';
     this.asking++;
     let found: TaskInfo | undefined;
@@ -518,7 +518,11 @@ function nameOf(mailbox: Mailbox): string {
   return mailboxFor(mailbox.capability, 'capability');
 }
 
-/** The name of a mailbox of tasks. Results would fail as such, and be lost. @throws HubError `invalid`. */
+/**
+ * The name of a task mailbox. Refuses a reply mailbox, whose results would fail to parse as tasks and be lost.
+ *
+ * @throws HubError `invalid`.
+ */
 function tasksAt(mailbox: Mailbox): string {
   const given = nameOf(mailbox);
   const of = parseMailbox(given);

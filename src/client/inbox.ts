@@ -17,11 +17,11 @@ import type { Session } from './session.ts';
 const WINDOW = 256;
 /** Bytes of unread results that are kept here at most, besides those of one frame. */
 const WAITING_BYTES = 16 * 1024 * 1024;
-/** Back-off of results that are returned to the broker because there is no room for them. */
+/** Backoff of results that are returned to the broker because the buffer is full. */
 const KEPT = { initialMs: 2_000, maxMs: 600_000 };
 /**
- * Back-off of results that another session of the agent has asked for, so that they reach that session. A request that
- * comes for one of them waits as long before it gives up ({@link EndWatch}).
+ * Backoff of results that belong to another session of the agent, so that they reach that session. {@link
+ * LostResultDetector} waits longer than the maximum before it fails a request.
  */
 const STRAY = { initialMs: 250, maxMs: 20_000 };
 /** How many ended requests are remembered, to recognize late and repeated results. */
@@ -33,7 +33,7 @@ const PROGRESS_KEPT = 1_000;
 interface Settled {
   /** When its task ended, in Unix milliseconds; undefined if no result was delivered for it yet. */
   readonly finishedAtMs?: number;
-  /** Resolves when the result of a request that was given up has arrived. */
+  /** Resolves when the result of an abandoned request has arrived. */
   readonly dropped?: PromiseWithResolvers<void>;
 }
 
@@ -55,7 +55,7 @@ export class Inbox implements Receiver {
   private readonly agent: string;
   private readonly isOwn: (taskId: string) => boolean;
   private readonly expected = new ChurnMap<string, readonly Expectation[]>();
-  /** Requests that were answered or given up, by key. */
+  /** Requests that were answered or abandoned, by key. */
   private readonly settled = new BoundedCache<Settled>(REMEMBERED);
   private readonly waiting: { readonly delivery: Delivery; readonly result: TaskResult }[] = [];
   private readonly given = new ChurnMap<TaskResult, Delivery>();
@@ -90,7 +90,7 @@ export class Inbox implements Receiver {
   expect(mailbox: string, taskId: string, expectation: Expectation): void {
     const key = keyOf(mailbox, taskId);
     this.expected.set(key, [...this.waitingFor(key), expectation]);
-    // It may have arrived before anybody asked for it.
+    // The result may have arrived before the request was made.
     const early = this.waiting.filter(({ result }) => result.taskId === taskId && result.mailbox === mailbox);
     for (const one of early) {
       this.waiting.splice(this.waiting.indexOf(one), 1);
@@ -143,7 +143,7 @@ export class Inbox implements Receiver {
     return reader;
   }
 
-  /** Gives up the subscription, and returns true, unless somebody reads or waits here. */
+  /** Detaches and returns true, unless the inbox has readers or pending requests. */
   leave(): boolean {
     if (this.progressReaders.size > 0) return false;
     this.rest();
@@ -206,7 +206,7 @@ export class Inbox implements Receiver {
     else settler.failed(delivery, 'nobody here has asked for it', true, backoff(delivery.attempt, STRAY, 0));
   }
 
-  /** Gives up the subscription when nobody reads or waits here, so that other sessions of the agent get the rest. */
+  /** Detaches when there are no readers or pending requests, so that other sessions of the agent get the results. */
   private rest(): void {
     const { attachment, session } = this;
     if (attachment === undefined || this.resultReaders.size > 0 || this.expected.size > 0) return;

@@ -61,7 +61,7 @@ function exactInteger(_key: string, value: unknown, context?: { readonly source?
   return /^-?\d+$/.test(source) && source !== String(value) ? BigInt(source) : value;
 }
 
-/** Allocates paths only on the way out of a loss, because every payload passes through here. */
+/** Builds a path only while returning from a loss, because every payload passes through here. */
 function lossIn(given: unknown, key: string | number, ancestors: object[]): Loss | undefined {
   if (typeof given === 'string' || typeof given === 'boolean' || given === undefined || given === null)
     return undefined;

@@ -13,10 +13,7 @@ interface Update {
   readonly contentType: string;
 }
 
-/**
- * Messages about tasks that are being worked on: progress reports, of which only the latest per turn is sent, and
- * extensions.
- */
+/** Buffers progress reports and time limit extensions for running tasks. Only the latest report per tick is sent. */
 export class LeaseUpdates {
   private readonly outbox: SendBuffer;
   private readonly logger: Logger;
@@ -32,8 +29,8 @@ export class LeaseUpdates {
   }
 
   /**
-   * Reports progress. Best effort: dropped while there is no connection, and with a warning if it can't be written, or is
-   * too large for the broker. Never throws, because that would fail the task.
+   * Reports progress. Best effort: a report is dropped while there is no connection, and with a warning if it can't be
+   * encoded or is too large. Never throws, because that would fail the task.
    */
   progress(delivery: Delivery, percent: number, message: string, data: unknown): void {
     if (!this.outbox.connected) return;
@@ -73,7 +70,7 @@ export class LeaseUpdates {
     if (precedesSettlement) this.outbox.endFrame();
   }
 
-  /** Sends what has gathered. */
+  /** Sends the buffered reports and extensions. */
   speak(): void {
     this.speakProgress();
     for (const [delivery, runMs] of this.extensions) {

@@ -11,11 +11,11 @@ const GRACE_MS = 30_000;
 const ENDED = new Set<TaskState>(['succeeded', 'failed', 'cancelled', 'expired', 'dead', 'finished']);
 
 /**
- * Checks whether a request can still get its result, and calls `missed` when the task has been over for so long that
- * the result would have arrived.
+ * Checks whether a request can still get its result, and calls `onLost` when the task ended so long ago that the result
+ * would have arrived.
  *
- * If the id is unique, that is when no broker knows the task. Otherwise the task may also have ended for an earlier
- * request with the same id, which got the result.
+ * For a generated id, the result is lost only if no broker knows the task. With a caller-chosen id, an earlier request
+ * may also have consumed the result.
  */
 export class LostResultDetector {
   private readonly clock: Clock;
@@ -38,8 +38,8 @@ export class LostResultDetector {
   }
 
   /**
-   * Checks after a second, and begins anew with each connection: without one, no result could arrive. If the id is not
-   * unique, the checks continue.
+   * Schedules a check in one second. Called again for each new connection, because no result can arrive without one.
+   * For a caller-chosen id, the checks repeat.
    */
   begin(): void {
     if (this.cancelled) return;
@@ -59,7 +59,7 @@ export class LostResultDetector {
 
   private async look(ms: number, wasOver: boolean): Promise<void> {
     const { timer } = this;
-    // A broker that can't be asked may still know the task.
+    // A failed lookup does not mean that the task is lost.
     const state = await this.ask().then(
       (task) => task?.state,
       () => 'unknown' as const,

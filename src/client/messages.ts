@@ -33,7 +33,7 @@ export type Payload = Uint8Array | string | object | number | boolean | null | u
 
 /** A task to publish. Either `to` or `capability` names its mailbox. */
 export interface TaskInput {
-  /** An agent, a mailbox such as `type:summarize`, or `*` for every agent that works on its own mailbox now. */
+  /** An agent, a mailbox such as `type:summarize`, or `*` for every agent that is attached to its own mailbox. */
   readonly to?: string | undefined;
   /** A capability: the task goes to one of the agents that have it. Short for `to: 'type:<capability>'`. */
   readonly capability?: string | undefined;
@@ -41,29 +41,29 @@ export interface TaskInput {
   readonly type?: string | undefined;
   /** Bytes, text, or plain data, which is sent as JSON. */
   readonly payload?: Payload;
-  /** Id of the task within its mailbox. Publishing it again has no effect. Default: a new one. */
+  /** The idempotency key of the task within its mailbox: publishing it again has no effect. Default: a generated id. */
   readonly id?: string | undefined;
   /** The agent that gets the result. Default: the agent of the connection. Empty: no result. */
   readonly requester?: string | undefined;
   /** Default `medium`. */
   readonly priority?: Priority | undefined;
   /**
-   * When to give up on the task, by the clock of the broker: a Date or Unix milliseconds. It is not delivered after
-   * that, but a worker that has it may finish it: `maxRunMs` limits that.
+   * When the task expires, by the broker's clock: a Date or Unix milliseconds. It is not delivered after that, but a
+   * running attempt may finish; `maxRunMs` limits that.
    */
   readonly deadline?: Date | number | undefined;
-  /** The same in milliseconds from now, whatever the clocks say. Overrides `deadline`. */
+  /** The deadline in milliseconds from now, which is immune to clock skew. Overrides `deadline`. */
   readonly ttlMs?: number | undefined;
   /** Milliseconds to wait before the task is delivered. */
   readonly delay?: number | undefined;
   /**
-   * Attempts before it becomes a dead letter, at most 255. With 1 it is not tried again after its worker was lost, even
-   * if that only had no connection for a while. Default: the broker's.
+   * Attempts before the task is dead-lettered, at most 255. With 1 it is never redelivered, even if its worker only
+   * lost the connection for a while. Default: the broker's setting.
    */
   readonly maxAttempts?: number | undefined;
   /**
-   * Pause before the second attempt, in milliseconds, less up to a half of it at random. It doubles each time. Default:
-   * the broker's.
+   * Backoff before the second attempt, in milliseconds. It doubles with each attempt, and jitter reduces it by up to
+   * half. Default: the broker's setting.
    */
   readonly backoffMs?: number | undefined;
   /** Time limit for an attempt, in milliseconds. Default: the broker's, or none. */
@@ -72,22 +72,22 @@ export interface TaskInput {
   readonly contentType?: string | undefined;
   /** Headers, delivered with the payload. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
-  /** Conversation that the task belongs to. */
+  /** The conversation that the task belongs to. It is delivered with the task and copied to the result. */
   readonly contextId?: string | undefined;
   /**
-   * Keep the result at the broker for as long as results are kept, 24 hours by default: then each `request` with the
-   * same `id` gets it again at once, also after a crash. With a result of more than 3 MiB the task fails.
+   * Keeps the result at the broker, for 24 hours by default, so that each `request` with the same `id` gets it again,
+   * even after a crash. A result above 3 MiB fails the task.
    */
   readonly keepResult?: boolean | undefined;
   /**
-   * Do it again and again, until the task is cancelled. Each run is a task of its own, whose id ends with its time:
-   * `report@2026-12-24T06:00:00Z`. Give an `id`: then the program can publish it each time it starts. That changes
-   * nothing, unless something in it is new.
+   * Runs the task on a schedule until it is cancelled. Each run is a separate task, whose id ends with its time:
+   * `report@2026-12-24T06:00:00Z`. With an `id`, the program can publish the schedule at every start: that has no
+   * effect unless a field has changed.
    */
   readonly repeat?: Repetition | undefined;
 }
 
-/** The times of a task that repeats. */
+/** The schedule of a repeating task. */
 export interface Repetition {
   /**
    * A cron expression: minute, hour, day of the month, month, weekday; or six fields, with seconds first. `0 7 * * 1-5`
@@ -151,14 +151,14 @@ export class Body {
   }
 }
 
-/** A task as its worker gets it. */
+/** A task as delivered to a worker. */
 export class ReceivedTask extends Body {
   /** The same in each attempt. */
   readonly id: string;
   /** The mailbox it was sent to. */
   readonly mailbox: string;
   readonly type: string;
-  /** The agent that asked; empty if none wants the result. */
+  /** The agent that gets the result; empty if there is none. */
   readonly requester: string;
   readonly priority: Priority;
   /** Unix milliseconds; undefined: none. */
@@ -183,8 +183,10 @@ export class ReceivedTask extends Body {
   }
 
   /**
-   * The payload as JSON; undefined if it is empty. @throws HubError `invalid` if it is something else. If a handler lets
-   * that pass, the task fails for good, because another attempt would read the same.
+   * The payload as JSON; undefined if it is empty.
+   *
+   * @throws HubError `invalid` if it is not JSON. Unless the handler catches that, the task fails permanently, because
+   * a retry would get the same payload.
    */
   override json<T = unknown>(): T | undefined {
     try {
@@ -209,7 +211,7 @@ const OUTCOMES: Record<number, TaskOutcome> = {
   [Outcome.DELIVERED]: 'delivered',
 };
 
-/** The end of a task. */
+/** The result of a task. */
 export class TaskResult extends Body {
   readonly taskId: string;
   /** The mailbox that the task was sent to. */
@@ -332,7 +334,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
     contextId: name(task.contextId ?? '', 'task.contextId'),
     payload,
     delayMs: delay === undefined ? 0 : time(Math.max(0, delay), 'task.delay'),
-    // Without a moment to live, it would live for ever.
+    // A TTL of 0 would mean no limit.
     ttlMs: ttlMs === undefined ? 0 : time(Math.max(1, ttlMs), 'task.ttlMs'),
     keepResult: task.keepResult === true,
     repeat: task.repeat && repeatOf(task.repeat),

@@ -1,21 +1,21 @@
 import type { Clock } from '../std/clock.ts';
 
-/** A turn of the event loop that takes this long counts as blocked. */
+/** A tick of the event loop that takes this long counts as blocked. */
 export const SLICE_MS = 250;
-/** The pause after a blocked turn, as a share of that turn. Large results need several round trips to leave. */
+/** The pause after a blocked tick, as a share of that tick. Large results need several round trips to leave. */
 const PAUSE_SHARE = 0.05;
-/** Below {@link SLICE_MS}, so that a pause is never mistaken for a blocked turn. */
+/** Below {@link SLICE_MS}, so that a pause is never mistaken for a blocked tick. */
 const MAX_PAUSE_MS = 200;
-/** One more asynchronous handler may start per turn for each so many that have started without blocking. */
+/** One more asynchronous handler may start per tick for every this many that have started without blocking. */
 const RAMP_STARTS = 16;
 
 /**
  * Decides when the handlers of a connection may start, so that handlers that block the event loop don't hold back
  * heartbeats and settlements.
  *
- * Handlers start back to back until the turn of the event loop has taken {@link SLICE_MS}; a pause for I/O follows. An
- * asynchronous handler may block later, when the SDK can't interrupt. So these start one per turn at first, and in
- * growing numbers while no turn is blocked.
+ * Handlers start back to back until the tick of the event loop has taken {@link SLICE_MS}; a pause for I/O follows. An
+ * asynchronous handler may block later, when the SDK can't interrupt. So these start one per tick at first, and in
+ * growing numbers while no tick is blocked.
  */
 export class Pacer {
   /** How often the event loop was found blocked. */
@@ -24,7 +24,7 @@ export class Pacer {
   private readonly flush: () => void;
   /** Callers that were not admitted, served round-robin. */
   private readonly waiting = new Set<() => void>();
-  /** When the first handler of this turn started; undefined if none has. */
+  /** When the first handler of this tick started; undefined if none has. */
   private turnStart: number | undefined;
   /** When the event loop was last known not to be blocked. */
   private lastActive: number;
@@ -106,7 +106,7 @@ export class Pacer {
       this.pauses--;
       this.resume();
     };
-    // An overdue heartbeat takes one more turn to be written, and HTTP/2 another one to send it.
+    // An overdue heartbeat takes one more tick to be written, and HTTP/2 another one to send it.
     clock.after(ms, () => clock.soon(() => clock.soon(end)));
   }
 

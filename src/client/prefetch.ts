@@ -28,11 +28,11 @@ export class Prefetch {
     return this.window > this.concurrency;
   }
 
-  /** Counts a finished task. Returns whether the window has changed; it is at most `most`. */
+  /** Counts a finished task. Returns whether the window, which is at most `max`, has changed. */
   finishedOne(most: number): boolean {
     if (++this.finished < this.window) return false;
     const now = this.clock.now();
-    // If the clock was set back meanwhile, nobody knows how quick they are.
+    // If the clock was set back, the handlers' speed is unknown.
     const ms = now < this.since ? Infinity : Math.max(1, now - this.since);
     const ahead = Math.floor((this.finished * AHEAD_MS) / ms);
     const wanted = Math.max(this.concurrency, Math.min(this.concurrency + ahead, most));

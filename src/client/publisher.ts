@@ -19,13 +19,13 @@ const RETRY = { initialMs: 100, maxMs: 5_000 };
 export interface TaskHandle {
   readonly id: string;
   readonly mailbox: string;
-  /** What it survives. */
+  /** The failures that the stored task survives. */
   readonly durability: Durability;
-  /** Broadcasts: how many mailboxes got a copy. Otherwise undefined. */
+  /** For a broadcast, how many mailboxes got a copy. */
   readonly recipients: number | undefined;
   /**
-   * Whether the task was dropped because its id was already in use; always false for a generated id. Undefined:
-   * unknown, because the task had to be sent again, it is a broadcast, or the owner of its mailbox was unreachable.
+   * Whether the task was dropped because its id was already in use; always false for a generated id. Undefined if
+   * unknown: the task had to be resent, is a broadcast, or the owner of its mailbox was unreachable.
    */
   readonly duplicate: boolean | undefined;
 }
@@ -44,7 +44,7 @@ export interface PublishOutcome {
 
 /** The outcome of a batch, in its order. */
 export interface BatchOutcome {
-  /** What the accepted tasks survive. */
+  /** The failures that the accepted tasks survive. */
   readonly durability: Durability;
   readonly outcomes: readonly PublishOutcome[];
 }
@@ -53,14 +53,14 @@ export interface BatchOutcome {
 export interface PublisherLimits {
   /** Bytes of unacknowledged tasks above which publishing waits. */
   readonly unacknowledgedBytes: number;
-  /** Milliseconds after which an unacknowledged task is given up. */
+  /** How long to wait for an acknowledgement, in milliseconds. */
   readonly timeoutMs: number;
 }
 
-/** Is told of a temporary refusal, and says whether to publish the task again. */
+/** Called with a temporary refusal; returns whether to publish the task again. */
 export type Retry = (refusal: HubError) => boolean;
 
-/** A task that was published on its own, not in a batch of the caller. */
+/** A task that was passed to `publish`, not to `publishBatch`. */
 interface Single {
   readonly task: OutgoingTask;
   readonly durability: number;
@@ -92,7 +92,7 @@ interface PendingBatch extends Batch {
 type Outcome = { -readonly [Key in keyof PublishOutcome]: PublishOutcome[Key] };
 
 /**
- * Publishes tasks. Those published in one turn of the event loop leave as one batch. Batches are kept until the
+ * Publishes tasks. Those published in one tick of the event loop leave as one batch. Batches are kept until the
  * broker has acknowledged them, and sent again in order on each new connection. Tasks have ids, so none is accepted
  * twice.
  */
@@ -100,7 +100,7 @@ export class Publisher {
   private readonly outbox: SendBuffer;
   private readonly proxyCuts: ProxyCutDetector;
   private readonly clock: Clock;
-  /** What all times to give up refer to. Read with each sweep. */
+  /** The time base of all deadlines. Each sweep reads it. */
   private readonly stopwatch: Stopwatch;
   private readonly random: Random;
   private readonly limits: PublisherLimits;
@@ -112,11 +112,11 @@ export class Publisher {
   /** The tasks of the open batch; undefined if none is open. */
   private singles: Single[] | undefined;
   private durability = 0;
-  /** When to give up on the open batch: when the last of its tasks times out. */
+  /** The deadline of the open batch: the latest deadline of its tasks. */
   private giveUpAt = 0;
   private held = false;
   private sweeper: Timer | undefined;
-  /** Callers that wait because too much is unacknowledged. Each leaves the queue itself when it goes on. */
+  /** Callers blocked by backpressure. Each removes itself from the queue when it continues. */
   private readonly queue: (() => void)[] = [];
   private finishing: (() => void)[] = [];
   /** The largest task, in bytes. */
@@ -139,14 +139,14 @@ export class Publisher {
     this.limits = limits;
   }
 
-  /** Whether all tasks have been answered. */
+  /** Whether all tasks have been accepted or refused. */
   get idle(): boolean {
     const { singles, unacknowledged, retries, queue } = this;
     return singles === undefined && unacknowledged.size === 0 && retries.size === 0 && queue.length === 0;
   }
 
   /**
-   * Publishes a task. After temporary refusals it is published again until the timeout, as long as `retry` says so.
+   * Publishes a task. Temporary refusals are retried until the timeout, as long as `retry` returns true.
    *
    * @throws HubError with the code of the refusal, or `deadline` if there was no acknowledgement in time.
    */
@@ -206,17 +206,17 @@ export class Publisher {
       this.answered();
     }
     const levels = await Promise.all(answers);
-    // Batches that failed have level 0, which says nothing about the others.
+    // Ignore failed batches, which have level 0.
     const accepted = levels.filter((level) => level > 0);
     return { durability: durabilityName(Math.min(...accepted)), outcomes };
   }
 
-  /** Sends what has gathered in this turn. */
+  /** Sends the tasks that were collected in this tick. */
   speak(): void {
     this.close();
   }
 
-  /** Keeps tasks until the next connection, because the broker accepts no more. */
+  /** Holds tasks back until the next connection, because the broker is draining. */
   hold(): void {
     this.held = true;
   }
@@ -238,7 +238,7 @@ export class Publisher {
     this.answered();
   }
 
-  /** Resolves when all tasks have been answered. */
+  /** Resolves when all tasks have been accepted or refused. */
   whenIdle(): Promise<void> {
     if (this.idle) return Promise.resolve();
     return new Promise((resolve) => this.finishing.push(resolve));
@@ -260,7 +260,7 @@ export class Publisher {
   private add(single: Single): void {
     const { ended } = this.outbox;
     if (ended !== undefined) return single.reject(ended);
-    // A task that comes again after a refusal has less time left than others, and must not wait for theirs.
+    // A retried task has an earlier deadline, and must not inherit that of the open batch.
     const isOld = single.giveUpAt < this.giveUpAt - SWEEP_MS;
     if (this.singles !== undefined && (this.durability !== single.durability || isOld || this.bulky))
       this.close();
@@ -313,7 +313,7 @@ export class Publisher {
       const refusal = refused.get(index);
       if (refusal !== undefined) {
         const error = errorOfRefusal(refusal);
-        // Only a limit refuses a task for certain before it is written.
+        // Only a refusal by a limit guarantees that the task was not written.
         single.mayBeStored ||= wasResent || error.code !== 'exhausted';
         this.refused(single, error);
       } else {
@@ -406,7 +406,7 @@ export class Publisher {
     this.sweeper ??= this.clock.after(SWEEP_MS, () => this.sweep());
   }
 
-  /** Gives up on batches that have timed out. */
+  /** Fails the batches that have timed out. */
   private sweep(): void {
     this.sweeper = undefined;
     // While the connection is blocked, nothing else closes the open batch.
@@ -438,8 +438,8 @@ export class Publisher {
   }
 
   /**
-   * Resolves when it is the caller's turn to add tasks. The caller must then leave the queue, and call `answered` when
-   * it has added them.
+   * Resolves when the caller may add tasks. The caller must then leave the queue, and call `notifyWaiters` after adding
+   * them.
    */
   private turn(): Promise<void> {
     return new Promise((resolve) => this.queue.push(resolve));

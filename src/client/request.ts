@@ -12,48 +12,48 @@ import type { TaskPoller } from './task-poller.ts';
 import type { Semaphore } from './semaphore.ts';
 import { LostResultDetector } from './lost-result-detector.ts';
 
-/** Begins the names of requesters that have none. */
+/** The prefix of generated requester names. */
 export const NAMELESS = 'client-';
 
-/** How a task is published. */
+/** Options of `Hub.publish`. */
 export interface PublishOptions {
-  /** The durability that is needed at least. Default: whatever the broker provides. */
+  /** The minimum durability. Default: whatever the broker provides. */
   readonly durability?: Durability | undefined;
 }
 
-/** How a request waits. */
+/** Options of `Hub.request`. */
 export interface RequestOptions extends PublishOptions {
   /**
-   * Milliseconds to wait for the result; then the task is cancelled, or goes on if its result is kept. Default: no
+   * Milliseconds to wait for the result. After that the task is cancelled, unless its result is kept. Default: no
    * limit.
    */
   readonly timeoutMs?: number | undefined;
-  /** Aborts the request and cancels the task, or lets it go on if its result is kept. */
+  /** Aborts the request, and cancels the task unless its result is kept. */
   readonly signal?: AbortSignal | undefined;
   /** Called with each progress report. */
   readonly onProgress?: ((progress: TaskProgress) => unknown) | undefined;
 }
 
-/** What a {@link Request} needs of its connection. */
+/** The dependencies of a {@link Request}. */
 export interface RequestParts {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Where results for the requester arrive. */
   readonly inbox: Inbox;
-  /** Publishes the task, again and again for as long as `retry` allows it. */
+  /** Publishes the task, and retries for as long as `retry` allows. */
   readonly publish: (retry: Retry) => Promise<TaskHandle>;
   readonly cancel: (why: string) => Promise<Cancellation>;
   readonly looks: Semaphore;
   readonly poller: TaskPoller;
   readonly proxyCuts: ProxyCutDetector;
   readonly look: (includeResult: boolean) => Promise<TaskInfo | undefined>;
-  /** Why nobody works on the task, as the end of a sentence; '' if somebody does, or if it is not known. */
+  /** Why the task has no worker, as a suffix for an error message; '' if it has one or the reason is unknown. */
   readonly unserved: () => Promise<string>;
-  /** Gets a promise for each request that was given up, which resolves when its result is out of the way. */
+  /** Collects a promise for each abandoned request, which resolves when its late result has been discarded. */
   readonly givenUp: Set<Promise<void>>;
 }
 
-/** A task that is published for its result, and the wait for that, which survives restarts of broker and worker. */
+/** Publishes a task and waits for its result, across restarts of the broker and the worker. */
 export class Request {
   private readonly task: OutgoingTask;
   private readonly options: RequestOptions;
@@ -64,7 +64,7 @@ export class Request {
   private readonly published: Promise<TaskHandle>;
   private readonly onProgress: (progress: TaskProgress) => void;
   private polling: Timer | undefined;
-  /** The times of the last report that was passed on, and of the last polled one. */
+  /** The timestamps of the last report that was passed to `onProgress`, and of the last polled report. */
   private reportedAtMs = -1;
   private polledAtMs = -1;
   private isWanted = true;
@@ -73,7 +73,7 @@ export class Request {
   private awaitsPush = false;
   /** Whether the result may be kept: because this request asks for that, or the first publisher of its id may have. */
   private mayBeKept: boolean;
-  /** Why the broker has not taken the task yet. */
+  /** The last temporary refusal, while the task is not yet accepted. */
   private refusal: HubError | undefined;
 
   /** Publishes the task at once. */
@@ -105,7 +105,7 @@ export class Request {
     );
     opened.catch((error: HubError) => {
       void this.fail(error);
-      // Nobody would get the result.
+      // The result could not be received.
       if (isUnique) this.cancel(error.message).catch(() => {});
     });
     if (!isUnique) this.doubt();
@@ -171,7 +171,7 @@ export class Request {
     const { looks, look } = this.parts;
     const info = await looks.take(async () => (this.isWanted ? look(this.mayBeKept) : undefined));
     if (info?.progress) this.polled(info.progress);
-    // A dead letter's stored result lacks the payload of the pushed one, so the push gets until the next lookup.
+    // A dead letter's stored result lacks the payload of the pushed one, so wait for the push until the next lookup.
     if (info?.state === 'dead' && this.awaitsPush) this.awaitsPush = false;
     else if (info?.result) this.parts.inbox.answer(info.result);
     return info;
@@ -184,7 +184,7 @@ export class Request {
     void this.parts.unserved().then((why) => this.giveUp(late(this.task, ms, why)));
   }
 
-  /** Ends the wait, and cancels the task unless its result is kept: who has that may ask again. */
+  /** Ends the wait. Cancels the task unless its result is kept, in which case it may be requested again. */
   private giveUp(error: HubError): void {
     const dropped = this.fail(error);
     if (dropped === undefined || this.task.keepResult) return;
@@ -205,13 +205,13 @@ export class Request {
     return this.parts.inbox.forget(to, id, this.expectation);
   }
 
-  /** Only after the publish has ended, well or not: without an acknowledgement, the task may still have been accepted. */
+  /** Waits for the publish to settle first. Even after a failed publish, the task may have been accepted. */
   private cancel(why: string): Promise<Cancellation> {
     return this.published.catch(() => {}).then(() => this.parts.cancel(why));
   }
 }
 
-/** The error of a request that its program has given up. `goesOn`: whether the task does. */
+/** The error of a request that was aborted by its signal. */
 export function aborted(signal: AbortSignal | undefined, goesOn: boolean): HubError {
   const then = goesOn ? 'goes on' : 'is being cancelled';
   return new HubError('cancelled', `the request was given up, and its task ${then}`, {
@@ -219,7 +219,7 @@ export function aborted(signal: AbortSignal | undefined, goesOn: boolean): HubEr
   });
 }
 
-/** If a policy does not know the name that was made up for the requester, the advice is to give one. */
+/** If a policy refuses the generated requester name, adds the advice to set a name. */
 function withAdvice(error: HubError, requester: string): HubError {
   const { code, message } = error;
   if (code !== 'permission' || !message.includes(requester)) return error;

@@ -1,4 +1,4 @@
-/** Runs calls in the order in which they come, but only so many at a time. */
+/** Runs calls in FIFO order, with limited concurrency. */
 export class Semaphore {
   private free: number;
   private readonly waiting: (() => void)[] = [];

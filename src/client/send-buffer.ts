@@ -15,10 +15,10 @@ const PREFIX_BYTES = 5;
 const FRAME_END = Buffer.alloc(0);
 
 /**
- * Outgoing frames of a session. Parts that are added in one turn of the event loop leave as one frame. While the
- * connection can't take more, they wait.
+ * Buffers the outgoing frames of a session. Parts that are added in one tick of the event loop are sent as one frame.
+ * They wait while the connection applies backpressure.
  *
- * Without a connection nothing is kept: whoever needs an answer sends the message again on the next one.
+ * Without a connection, parts are dropped: senders that need an acknowledgement resend on the next connection.
  */
 export class SendBuffer {
   private readonly clock: Clock;
@@ -28,14 +28,14 @@ export class SendBuffer {
   private scheduled = false;
   private blocked = false;
   private frameBytes = FRAME_BYTES;
-  /** Size from which on a batch gets no more items. */
+  /** Size at which a batch is closed. */
   batchBytes = BATCH_BYTES;
   /** Bytes written to the current or last connection. */
   sentBytes = 0;
   /** Why the session has ended; new requests fail with this error. Undefined while the session lives. */
   ended: HubError | undefined;
 
-  /** @param speak called before a frame is written, to collect messages that were held back until then */
+  /** @param collect called before a frame is written, to add the messages that were held back until then */
   constructor(clock: Clock, speak: () => void) {
     this.clock = clock;
     this.speak = speak;
@@ -45,7 +45,7 @@ export class SendBuffer {
     return this.link !== undefined;
   }
 
-  /** Sends everything through this connection from now on. A frame above its limits would end it. */
+  /** Switches to a new connection. The broker ends a connection if a frame exceeds its limits. */
   open(link: Link, limits: Limits | undefined): void {
     const frameBytes = limits?.frameBytes || Infinity;
     const room = frameBytes - (limits?.taskBytes ?? 0) - ENVELOPE_BYTES;
@@ -75,7 +75,7 @@ export class SendBuffer {
     if (this.parts.length > 0) this.parts.push(FRAME_END);
   }
 
-  /** Schedules a flush for the end of this turn. */
+  /** Schedules a flush for the end of this tick. */
   wake(): void {
     if (this.scheduled || this.blocked || this.link === undefined) return;
     this.scheduled = true;
@@ -91,7 +91,7 @@ export class SendBuffer {
     this.flush();
   }
 
-  /** Writes everything that waits, as far as the connection takes it. */
+  /** Writes the buffered parts until the connection applies backpressure. */
   flush(): void {
     const { link } = this;
     if (link === undefined || this.blocked) return;

@@ -32,21 +32,21 @@ import { explained, unreachable } from './unreachable.ts';
 /**
  * - `connecting`: connecting for the first time
  * - `connected`
- * - `draining`: the broker is about to stop; running tasks finish, new ones wait
- * - `reconnecting`: the connection broke; the session continues when it is back
- * - `closed`: for good
+ * - `draining`: the broker is about to stop; running tasks finish, and new publishes wait
+ * - `reconnecting`: the connection was lost; the session resumes on the next one
+ * - `closed`: permanently
  */
 export type SessionState = 'connecting' | 'connected' | 'draining' | 'reconnecting' | 'closed';
 
 /** Options of a {@link Session}. */
 export interface SessionOptions {
-  /** One or several, separated by commas. */
+  /** One or more broker addresses, separated by commas. */
   readonly address: string;
-  /** Name and version of the client, shown to people. */
+  /** Name and version of the client, shown to operators. */
   readonly client: string;
-  /** Timeout of one attempt to connect, in milliseconds. */
+  /** Timeout of one connection attempt, in milliseconds. */
   readonly dialMs: number;
-  /** How long to try to connect at the start, in milliseconds. */
+  /** Timeout of the initial connection, over all attempts, in milliseconds. */
   readonly connectMs: number;
   readonly publisher: PublisherLimits;
   readonly clock: Clock;
@@ -54,7 +54,7 @@ export interface SessionOptions {
   readonly logger: Logger;
   readonly onStateChange: (state: SessionState, why: HubError | undefined) => void;
   readonly onProgress: (progress: Progress) => void;
-  /** Called when somebody else has the session, so that a new one begins. */
+  /** Called when another client has taken over the session id, so that a new session begins. */
   readonly onTaken: () => void;
 }
 
@@ -77,9 +77,9 @@ const FAREWELL_MS = 1_000;
 const RECONNECT = { initialMs: 100, maxMs: 2_000 };
 /** Heartbeats without a frame from the broker after which the connection counts as lost. */
 const MISSED = 3;
-/** How long an address named by a broker is avoided after it could not be reached. */
+/** How long a redirect address is avoided after it could not be reached. */
 const UNREACHABLE_MS = 600_000;
-/** After failures, an attempt to reconnect may take up to this many times as long as the first one. */
+/** After failures, the timeout of a connection attempt grows up to this multiple of `dialMs`. */
 const PATIENCE = 4;
 /** Share of a draining broker's deadline that may be used to finish running tasks. */
 const DRAIN_SHARE = 0.8;
@@ -88,9 +88,9 @@ const FATAL = new Set<HubError['code']>(['unauthenticated', 'permission', 'inval
 
 /**
  * A session, which outlives its connections. After each reconnect it resumes with a higher incarnation and a list of
- * the leases it holds, and everything unacknowledged is sent again in order.
+ * its leases, and resends everything unacknowledged in order.
  *
- * Only this class opens and closes connections; what is sent is up to its parts.
+ * Only this class opens and closes connections; its components decide what to send.
  */
 export class Session implements ServerFrameVisitor {
   readonly leases = new Leases();
@@ -111,19 +111,19 @@ export class Session implements ServerFrameVisitor {
   private link: Link | undefined;
   /** Set while the connection is usable. */
   private welcome: Welcome | undefined;
-  /** The feature level of the broker that it was connected to last. */
+  /** The feature level of the most recently connected broker. */
   level = 0;
-  /** The address that a broker has sent us to; empty: none. */
+  /** The address that a broker has redirected the session to, or empty. */
   private elsewhere = '';
   /**
-   * Addresses named by brokers that could not be reached or refused us, and until when to avoid them. Clients outside
-   * the brokers' network can reach none of them.
+   * Redirect addresses that were unreachable or refused the session, and until when to avoid them. Clients outside the
+   * brokers' network can reach none of them.
    */
   private readonly unreachable = new Map<string, number>();
   /** The address of the current or last connection. */
   private target = '';
   private failures = 0;
-  /** What people were told since the last connection about why there is none. */
+  /** The failure messages that were logged since the last successful connection. */
   private readonly told = new Set<string>();
   /** Runs until the next dial, the timeout of a dial, or the next heartbeat. */
   private timer: Timer | undefined;
@@ -138,8 +138,8 @@ export class Session implements ServerFrameVisitor {
   private delivered: Delivery[] = [];
   private receiver: Receiver | undefined;
   /**
-   * Acks with refusals in the current frame. They are handled last: if the frame also says that the broker is
-   * stopping, the tasks are published again on the next connection.
+   * Acks with refusals in the current frame. They are handled last: if the frame also announces a drain, the tasks are
+   * published again on the next connection.
    */
   private refusals: PublishAck[] = [];
 
@@ -161,7 +161,7 @@ export class Session implements ServerFrameVisitor {
     return this.current;
   }
 
-  /** Why the session has ended; undefined while it lives. */
+  /** Why the session has ended; undefined while it is open. */
   get ended(): HubError | undefined {
     return this.outbox.ended;
   }
@@ -171,7 +171,7 @@ export class Session implements ServerFrameVisitor {
     return this.welcome?.limits?.window || DEFAULT_WINDOW;
   }
 
-  /** Connects for the first time. Rejects after `connectMs`, or at once if trying again would not help. */
+  /** Connects for the first time. Rejects after `connectMs`, or at once if the error is not retryable. */
   open(): Promise<void> {
     const giveUpAt = this.options.clock.now() + this.options.connectMs;
     return new Promise((resolve, reject) => {
@@ -191,13 +191,13 @@ export class Session implements ServerFrameVisitor {
       return await link.call(method, request, timeoutMs);
     } catch (error) {
       if (toHubError(error).code !== 'unauthenticated') throw error;
-      // The token has expired. The broker is about to ask for a new connection, with a new one.
+      // The token has expired. Reconnect with a new one, as the broker is about to request.
       if (link === this.link) this.lost(new HubError('unavailable', toHubError(error).message));
     }
     return (await this.usable(timeoutMs)).call(method, request, timeoutMs);
   }
 
-  /** Ends the session for good. The broker gives its tasks to others. */
+  /** Ends the session permanently. The broker redelivers its tasks to other workers. */
   async close(): Promise<void> {
     const { link } = this;
     if (link !== undefined && this.welcome !== undefined) {
@@ -208,7 +208,7 @@ export class Session implements ServerFrameVisitor {
           resolve();
         };
         this.outbox.flush();
-        // What a congested connection has not taken by now would come too late. The goodbye must not wait with it.
+        // Drop the backlog of a congested connection, so that the goodbye does not wait behind it.
         this.outbox.close();
         link.write(encodeFrame({ goodbye: true }));
         link.end();
@@ -217,11 +217,11 @@ export class Session implements ServerFrameVisitor {
     this.over(new HubError('cancelled', 'this client has closed its session'));
   }
 
-  // ── What the broker says ─────────────────────────────────────────────────────────────────────
+  // ── Incoming frames ──────────────────────────────────────────────────────────
 
   published(ack: PublishAck): void {
     if (ack.refused.length === 0) this.publisher.acknowledged(ack);
-    // Without a link, the frame has already sent us to another broker.
+    // Without a link, this frame has already redirected the session to another broker.
     else if (this.link !== undefined) this.refusals.push(ack);
   }
 
@@ -233,13 +233,13 @@ export class Session implements ServerFrameVisitor {
     let receiver = this.attachments.get(scan.attachment)?.receiver;
     if (receiver !== this.receiver) {
       this.hand();
-      // One of the handlers may have closed it.
+      // A handler may have closed the attachment.
       receiver = this.attachments.get(scan.attachment)?.receiver;
     }
     const delivery = new Delivery(scan, receiver);
     if (delivery.lease >= 0) this.leases.add(delivery);
     if (receiver === undefined) {
-      // The delivery crossed our detach, or the detach was lost with a connection.
+      // The delivery raced with the detach, or the detach was lost with a connection.
       this.settler.released(delivery);
       this.attachments.stray(scan.attachment);
       return;
@@ -302,12 +302,12 @@ export class Session implements ServerFrameVisitor {
 
   private goAway({ reason, address, deadlineMs, draining }: GoAway): void {
     const known = this.options.clock.now() < (this.unreachable.get(address) ?? 0);
-    // This broker is the worse choice, but the better one can't be reached.
+    // Ignore a rebalancing redirect to an unreachable broker.
     if (known && !draining) return;
     this.elsewhere = known ? '' : address;
     const why = new HubError('unavailable', `the broker asks to reconnect: ${reason}`);
-    // Leases move with the session, so we can leave at once. But if the broker is stopping and names no other one, it
-    // is better to settle what we can before it is gone.
+    // Leases move with the session, so it can reconnect at once. But if a draining broker names no other broker, settle
+    // as much as possible first.
     if (!draining || address !== '') return this.lost(why);
     this.publisher.hold();
     this.enter('draining', why);
@@ -321,15 +321,15 @@ export class Session implements ServerFrameVisitor {
     this.lost(new HubError('unavailable', 'the broker stops, and nothing is in flight any more'));
   }
 
-  // ── Its connections ──────────────────────────────────────────────────────────────────────────
+  // ── Connections ──────────────────────────────────────────────────────────
 
   private dial(): void {
     const { address, client, dialMs, clock } = this.options;
     const own = address.split(',');
     const target = this.elsewhere === '' ? own[this.failures % own.length]! : this.elsewhere;
     this.target = target;
-    // A broker that is slow because all its clients come back at once would become slower still if they all gave up and
-    // introduced themselves again.
+    // Lengthen the timeout after failures. A broker that is slow because all its clients reconnect at once would become
+    // slower still if they all timed out and started over.
     const patience = this.opening === undefined ? Math.min(Math.max(this.failures, 1), PATIENCE) : 1;
     const waitMs = dialMs * patience;
     this.timer = clock.after(waitMs, () => {
@@ -344,7 +344,7 @@ export class Session implements ServerFrameVisitor {
       });
     } catch (cause) {
       const message = `can't dial ${target}: ${toHubError(cause).message}`;
-      // On the first connection, the options are wrong. Later, a certificate may just be being replaced.
+      // On the first connection, the options are wrong. Later, a certificate rotation may be in progress.
       if (this.opening !== undefined) return this.over(new HubError('invalid', message, { cause }));
       return this.lost(new HubError('unavailable', message, { cause }));
     }
@@ -398,9 +398,9 @@ export class Session implements ServerFrameVisitor {
     this.proxyCuts.disconnected(why, this.outbox.sentBytes);
     this.disconnect();
     if (this.farewell !== undefined) return this.farewell();
-    // Somebody else has this session: a clone of this machine or, after a restart of the broker, another principal.
+    // Another client has this session id: a clone of this machine or, after a broker restart, another principal.
     const isTaken = this.id !== '' && (why.code === 'aborted' || why.field === 'hello.session_id');
-    // Who refuses us elsewhere need not be a broker at all, and the one at our own address still decides.
+    // A refusal at a redirect address is not fatal: it may not come from a broker, and the configured address decides.
     if (!isTaken && FATAL.has(why.code) && !astray) return this.banned(why);
     if (isTaken) {
       this.id = '';
@@ -418,7 +418,7 @@ export class Session implements ServerFrameVisitor {
       wait = Math.min(wait, this.opening.giveUpAt - now);
     }
     const said = explained(this.target, why);
-    // Being sent to another broker is not worth a warning. Longer trouble is, once for each reason.
+    // A single reconnect, as after a redirect, is normal. Warn about repeated failures, once per message.
     const isNews = this.failures > 1 && this.opening === undefined && !this.told.has(said.message);
     if (isNews) this.told.add(said.message);
     const level = isNews ? 'warn' : 'debug';
@@ -427,7 +427,7 @@ export class Session implements ServerFrameVisitor {
     this.timer = clock.after(wait, () => this.dial());
   }
 
-  /** Ends the session, because the broker would refuse it again. */
+  /** Ends the session after an error that a retry can't fix. */
   private banned(why: HubError): void {
     const { logger } = this.options;
     if (this.opening === undefined) logger.error({ code: why.code }, `disconnected for good: ${why.message}`);
@@ -440,7 +440,7 @@ export class Session implements ServerFrameVisitor {
     this.link?.destroy();
     this.link = undefined;
     this.welcome = undefined;
-    // Left over from a frame that could not be read to its end: no receiver has seen these.
+    // These remain from a frame that failed to parse, and no receiver has seen them.
     for (const delivery of this.delivered.splice(0)) this.leases.remove(delivery);
     this.refusals = [];
     this.outbox.close();
@@ -471,7 +471,7 @@ export class Session implements ServerFrameVisitor {
 
   private async usable(timeoutMs: number): Promise<Link> {
     let link: Link;
-    // A frame may bring a task whose handler calls, and end the connection.
+    // One frame can deliver a task whose handler makes a call, and also end the connection.
     do link = await this.connected(timeoutMs);
     while (link !== this.link);
     return link;
@@ -501,7 +501,7 @@ export class Session implements ServerFrameVisitor {
     });
   }
 
-  // ── What it says ─────────────────────────────────────────────────────────────────────────────
+  // ── Outgoing frames ──────────────────────────────────────────────────────────
 
   /** Heartbeats come after settlements, so that both sides count the same leases. */
   private speak(): void {

@@ -17,7 +17,7 @@ import type { SendBuffer } from './send-buffer.ts';
 
 const RETRY_MS = 200;
 
-/** A settlement that the broker has refused for now. */
+/** A settlement that the broker has refused temporarily. */
 interface Retry {
   readonly part: Buffer;
   readonly index: number;
@@ -31,7 +31,7 @@ interface Waiting {
 }
 
 /**
- * Settles leases. All settlements of one turn of the event loop leave as one batch, which is kept until the broker
+ * Settles leases. All settlements of one tick of the event loop leave as one batch, which is kept until the broker
  * has acknowledged it, and sent again on each new connection.
  */
 export class Settler {
@@ -122,7 +122,7 @@ export class Settler {
     this.outbox.wake();
   }
 
-  /** Sends what has gathered in this turn. */
+  /** Sends the settlements that were collected in this tick. */
   speak(): void {
     if (this.opened) {
       this.opened = false;
@@ -148,8 +148,8 @@ export class Settler {
     for (const refusal of ack.refused) {
       const error = errorOfRefusal(refusal);
       if (mayPass(error)) this.again(part, refusal.index, error.retryAfterMs ?? RETRY_MS);
-      // The result is too large with its headers, and will stay so. The broker still waits for the task to end, so
-      // fail it.
+      // The result with its headers exceeds a limit, so a retry can't help. The broker still waits for a settlement, so
+      // fail the task.
       else if (error.code === 'exhausted') this.failedAfterAll(part, refusal.index, error.message);
       else this.logger.debug({ code: error.code, reason: error.message }, 'a settlement came too late');
     }
@@ -175,8 +175,8 @@ export class Settler {
   }
 
   /**
-   * Resolves when all settlements that were made until now are acknowledged, or the session has ended. On a busy
-   * connection there is always a later one.
+   * Resolves when all settlements made so far are acknowledged, or the session has ended. Later ones are not awaited,
+   * because a busy connection is never idle.
    */
   whenAcknowledged(): Promise<void> {
     if (this.idle) return Promise.resolve();
@@ -211,7 +211,7 @@ export class Settler {
     this.outbox.wake();
   }
 
-  /** Opens a batch for what was refused before. Who waits for that now waits for this batch. */
+  /** Opens a batch for a refused settlement, and makes the waiters wait for that batch, too. */
   private reopen(): void {
     this.open();
     for (const waiting of this.waiting) waiting.upTo = this.batch;

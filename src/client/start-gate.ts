@@ -9,7 +9,7 @@ export const PROBE_MS = 200;
  * Decides when one worker or listener may call its handler.
  *
  * Handlers that block after an `await` become ready together, and then run back to back where the {@link Pacer} can't
- * pause. So the first asynchronous call, and the first one after a blocked turn, is a probe that runs alone for a
+ * pause. So the first asynchronous call, and the first one after a blocked tick, is a probe that runs alone for a
  * moment. For as long as probes block the event loop, every call is a probe.
  */
 export class StartGate {

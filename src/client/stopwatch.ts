@@ -1,11 +1,11 @@
 import type { Clock } from '../std/clock.ts';
 
-/** Between two readings no more than this counts. */
+/** The most time that is counted between two readings. */
 const MOST_MS = 1_000;
 
 /**
- * Measures time while the clock may be set and the machine may sleep. It must be read at least once a second, as it
- * falls behind otherwise.
+ * Measures elapsed time, ignoring clock changes and system sleep. It falls behind unless it is read at least once a
+ * second.
  */
 export class Stopwatch {
   private readonly clock: Clock;

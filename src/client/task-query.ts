@@ -10,7 +10,9 @@ import { bad, name, names } from './checks.ts';
 import type { Priority, Repetition } from './messages.ts';
 import { PRIORITIES, ReceivedTask, TaskProgress, TaskResult } from './messages.ts';
 
-/** State of a task. `dead`: the broker gave up on it. `finished`: it has ended, but the broker no longer knows how. */
+/**
+ * State of a task. `dead`: it is a dead letter. `finished`: it has ended, but the broker no longer knows the outcome.
+ */
 export type TaskState =
   | 'queued'
   | 'delayed'
@@ -44,9 +46,10 @@ export function stateOf(state: WireState): TaskState {
 }
 
 /**
- * What a task waits for: its `turn`, the end of a `delay` or of the pause after a failed attempt (`backoff`), any worker
- * (`no-worker`), one that accepts its `type`, one that is not busy (`credit`), one without another task whose workers
- * have died (`suspect`), a `throttle`, or the broker (`log`, `owner`). While it runs, it waits for the `work` on it, and then for its `ending` to be stored.
+ * What a task waits for: its `turn`; the end of a `delay` or a `backoff`; any worker (`no-worker`); a worker that
+ * accepts its `type`; a worker with a free slot (`credit`); a worker that holds no other suspected poison task
+ * (`suspect`); a `throttle`; or the broker (`log`, `owner`). A running task waits for the `work`, and then for its
+ * `ending` to be stored.
  */
 export type TaskCause =
   | 'turn'
@@ -82,7 +85,7 @@ export const CAUSES: Readonly<Record<WaitCause, TaskCause>> = {
 
 /** Which tasks to list. */
 export interface TaskQuery {
-  /** Only tasks in this mailbox, and those that the broker gave up on there. Default: all mailboxes. */
+  /** Only the tasks and dead letters of this mailbox. Default: all mailboxes. */
   readonly mailbox?: string | undefined;
   /**
    * Only tasks in these states, out of `queued`, `delayed`, `running` and `dead`. Default: all of these. `succeeded` and
@@ -126,9 +129,9 @@ export class TaskInfo {
   readonly heldSinceMs: number | undefined;
   /** What it waits for, if it is queued or delayed. */
   readonly waitsFor: TaskCause | undefined;
-  /** Set if it repeats: then it was last due at `acceptedAtMs`, and is next at `notBeforeMs`. */
+  /** Set for a schedule, which was last due at `acceptedAtMs` and is next due at `notBeforeMs`. */
   readonly repeat: Repetition | undefined;
-  /** Why the broker gave up on it, and when. */
+  /** Why the task was dead-lettered. */
   readonly deadReason: string;
   readonly deadError: string;
   /** The stack trace of the last error, if the worker sent one. */
@@ -198,14 +201,14 @@ export async function* browse(
   } while (pageToken !== '');
 }
 
-/** Also told of a word without its list, letter by letter. @throws HubError `invalid`. */
+/** Also catches a string that was passed instead of a list, and spread into letters. @throws HubError `invalid`. */
 function stateNumber(state: keyof typeof STATES): WireState {
   if (!Object.hasOwn(STATES, state))
     throw bad('states', `must be a list, of any of ${Object.keys(STATES).join(', ')}`);
   return STATES[state];
 }
 
-/** A whole task, as the broker shows it to others than its worker. */
+/** Converts the task in a lookup response or a task event. */
 export function receivedTask(task: Task, acceptedAtMs: number): ReceivedTask {
   const { deadlineMs, notBeforeMs, delayMs, ttlMs } = task;
   const times = {

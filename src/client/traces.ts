@@ -80,7 +80,7 @@ export class ClientTraces {
     return this.ended(span, send(tasks.map((task) => withContext(task, span))));
   }
 
-  /** Traces a request. `ask` publishes under the context that it is given. */
+  /** Traces a request. `send` publishes under the context that it is given. */
   request(task: OutgoingTask, ask: (under: Context) => Promise<TaskResult>): Promise<TaskResult> {
     const { SpanKind, context, trace } = this.api;
     const attributes = about('request', undefined, task.id, task.to, task.type);

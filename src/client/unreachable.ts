@@ -1,6 +1,6 @@
 import { HubError } from '../std/errors.ts';
 
-/** Messages of grpc-js for a failed connection, and what they mean for the user. */
+/** Patterns of grpc-js connection errors, and their explanations. */
 const MEANINGS: readonly (readonly [sign: RegExp, meaning: string])[] = [
   [/ECONNREFUSED/, 'nothing listens there; `agenthub serve` starts one'],
   [/Name resolution failed/, 'the name has no address'],
@@ -28,12 +28,12 @@ const MEANINGS: readonly (readonly [sign: RegExp, meaning: string])[] = [
 ];
 
 /**
- * Turns a failure to connect into an error that people understand. `why` is the error of gRPC or of the broker. If
- * the broker itself has refused, the code stays, because there is a broker.
+ * Translates a connection failure into a readable error. `why` comes from gRPC or from the broker. A refusal by the
+ * broker keeps its code.
  */
 export function unreachable(address: string, why: HubError): HubError {
   const { code, message, field, limit, retryAfterMs } = why;
-  // An option is wrong, not the broker.
+  // The error is about an option, not about the broker.
   if (field !== undefined) return why;
   if (limit !== undefined || retryAfterMs !== undefined) {
     const said = message.replace(/^this broker /, `the broker at ${address} `);

@@ -11,31 +11,31 @@ import type { Logger } from './logger.ts';
 import type { ReceivedTask } from './messages.ts';
 import type { Session } from './session.ts';
 
-/** How long to wait before asking for further events, in milliseconds. */
+/** The polling interval, in milliseconds. */
 const PAUSE_MS = 250;
-/** How often to see whether a policy allows it again. */
+/** The polling interval after an error that is not temporary, such as a denial by a policy. */
 const BARRED_MS = 5_000;
 
-/** Something that has happened to a task. */
+/** A state change of a task. */
 export class TaskEvent {
   /** Unix milliseconds, by the clock of the broker. */
   readonly atMs: number;
   /**
-   * What the task is from now on: `queued` or `delayed` when it has arrived, and when an attempt is over and another one
-   * will follow; `running` when a worker gets it; then how it has ended.
+   * The new state: `queued` or `delayed` after a publish and before a retry, `running` after a delivery, and finally
+   * the outcome.
    */
   readonly state: TaskState;
   readonly id: string;
   readonly mailbox: string;
   readonly type: string;
   readonly requester: string;
-  /** The agent that works on it, or has done so until now. */
+  /** The agent that holds the task, or held it until this event. */
   readonly executor: string;
-  /** The attempt that this is about, from 1. */
+  /** The attempt number, from 1. */
   readonly attempt: number;
-  /** Why an attempt has failed, or the task was given up or cancelled. */
+  /** Why the attempt failed, or the task was dead-lettered or cancelled. */
   readonly error: string;
-  /** The task itself, when it has arrived. */
+  /** The task itself, in its first event. */
   readonly task: ReceivedTask | undefined;
 
   constructor(event: WireEvent) {
@@ -61,10 +61,10 @@ export interface WatcherOptions {
   readonly callMs: number;
 }
 
-/** Sees what happens to the tasks of a mailbox, without any influence on them. */
+/** Polls the task events of a mailbox, without affecting the tasks. */
 export class Watcher {
   readonly mailbox: string;
-  /** Resolves after {@link close}. Rejects when the connection has ended for good. */
+  /** Resolves after {@link close}. Rejects when the session has ended. */
   readonly closed: Promise<void>;
   private readonly session: Session;
   private readonly options: WatcherOptions;
@@ -73,7 +73,7 @@ export class Watcher {
   private timer: Timer | undefined;
   private readonly end = Promise.withResolvers<void>();
   private isClosed = false;
-  /** Why the last call has failed; empty if it has not. */
+  /** The error message of the last call; empty if it succeeded. */
   private trouble = '';
 
   constructor(
@@ -91,7 +91,7 @@ export class Watcher {
     this.closed.catch(() => {});
   }
 
-  /** Begins. Rejects with the broker's refusal. */
+  /** Starts watching. Rejects with the broker's refusal. */
   async open(): Promise<void> {
     try {
       await this.look();

@@ -19,8 +19,8 @@ import { withTimeout } from './timeout.ts';
 /** What a handler can do while it works on a task. */
 export interface TaskContext {
   /**
-   * Aborted when the work has become useless: the task was cancelled or given to another worker, its time is up, or
-   * the worker is closing. What a handler that asks for it returns after that is no result.
+   * Aborted when the task is cancelled, is redelivered to another worker or exceeds its time limit, or when the worker
+   * is closing. If the handler has read this property, what it returns after an abort is discarded.
    */
   readonly signal: AbortSignal;
   /** 1 for the first delivery. */
@@ -37,15 +37,15 @@ export interface TaskContext {
 }
 
 /**
- * Does a task. What it returns (bytes, text, or plain data) is the result. An error fails the
- * attempt: the task comes again after its back-off, until its attempts are used up;
- * `RetryLater` says when, `PermanentError` that there is no point. There is none either after a
- * `TaskFailedError`: what the handler has asked for has had its own attempts. These errors also count as a `cause`, and
- * as members of an `AggregateError`.
+ * Processes a task. The return value (bytes, text or JSON-serializable data) is the result.
+ *
+ * An error fails the attempt, and the task is retried with backoff until its attempts are used up. `RetryLater` sets
+ * the delay, and uses no attempt. `PermanentError` prevents retries, and so does the `TaskFailedError` of a sub-task,
+ * which has had its own attempts. These errors also count as a `cause`, and as members of an `AggregateError`.
  */
 export type Handler = (task: ReceivedTask, context: TaskContext) => unknown;
 
-/** How a worker works. */
+/** Options of `Hub.work`. */
 export interface WorkOptions {
   /**
    * Handlers that run at a time. Default: the window (no limit if that is 0), or 10. A handler that ignores its
@@ -73,20 +73,20 @@ export interface Worker {
   /** Handlers that are running. */
   readonly running: number;
   /**
-   * Resolves after `close`. Rejects if the session ends before that, or the broker detaches the worker for
-   * good: not if a policy forbids its work for a while.
+   * Resolves after `close`. Rejects if the session ends before that, or the broker detaches the worker permanently. A
+   * temporary denial by a policy does not reject it.
    */
   readonly closed: Promise<void>;
   /**
-   * Takes no more tasks, hands back those that have not started, and lets running handlers finish. After `graceMs`
-   * these are aborted, and their tasks handed back.
+   * Stops taking tasks, requeues those that have not started, and lets running handlers finish. After `graceMs` they
+   * are aborted, and their tasks are requeued.
    */
   close(options?: { readonly graceMs?: number | undefined }): Promise<void>;
 }
 
 const CONCURRENCY = 10;
 const GRACE_MS = 30_000;
-/** If no handler has started for this long, tasks that wait here are handed back for other workers. */
+/** If no handler has started for this long, prefetched tasks are requeued for other workers. */
 const STALLED_MS = 250;
 
 /** Window and concurrency of a worker. */
@@ -212,7 +212,7 @@ export class TaskWorker implements Worker, Receiver {
   lost(error: HubError): void {
     this.stall?.cancel();
     this.abortAll(error);
-    // If only this attachment was lost, its tasks are still held. It is not their fault, so this must not be an attempt.
+    // If only this attachment was lost, its tasks are still held. Release them without using an attempt.
     for (const delivery of [...this.queue.splice(0), ...this.heldJobs()])
       this.session.settler.released(delivery);
     if (this.closing === undefined) this.end.reject(error);
@@ -261,7 +261,7 @@ export class TaskWorker implements Worker, Receiver {
     }
   }
 
-  /** Hands prefetched tasks back when the handlers become slow. */
+  /** Requeues prefetched tasks when the handlers become slow. */
   private watch(prefetch: Prefetch): void {
     if (this.queue.length === 0 || this.stall !== undefined) return;
     const { begun } = this;
@@ -301,7 +301,7 @@ export class TaskWorker implements Worker, Receiver {
     const finished = this.gate.suspended();
     value.then(
       (result) => {
-        // Who has given up may return half a text. That must not become the result.
+        // An aborted handler may return partial output, which must not become the result.
         if (job.hasGivenUp) this.failed(delivery, job.signal.reason);
         else this.completed(delivery, result);
         finished();
@@ -343,7 +343,7 @@ export class TaskWorker implements Worker, Receiver {
     this.done(delivery);
   }
 
-  /** Frees the place of an aborted handler that does not end. The broker frees its throttle slot at the same time. */
+  /** Frees the slot of an aborted handler that does not return. The broker frees its throttle slot at the same time. */
   private abandon(delivery: Delivery, reason: string): void {
     const job = this.jobs.get(delivery);
     this.logger.warn(
@@ -374,7 +374,7 @@ class Job implements TaskContext {
   task: string | undefined;
   /** The span, if the task is traced. */
   processing: Processing | undefined;
-  /** Runs while the handler goes on although it was aborted. */
+  /** Frees the slot if the handler does not return after an abort. */
   patience: Timer | undefined;
   private readonly session: Session;
   private readonly delivery: Delivery;
@@ -412,7 +412,9 @@ class Job implements TaskContext {
     };
   }
 
-  /** Whether the work was aborted, and the handler could know. If it never asked for the signal, it has ended its work. */
+  /**
+   * Whether the task was aborted and the handler has read the signal. A handler that never read it ran to completion.
+   */
   get hasGivenUp(): boolean {
     return this.controller?.signal.aborted === true;
   }

@@ -1,6 +1,6 @@
-"""AgentHub: agents that send each other tasks, through a broker that loses none of them.
+"""The Python SDK of AgentHub, a message broker for AI agents.
 
-`Hub` connects. Everything else here is what it gives, takes or raises.
+`Hub` is the entry point. The other exports are its arguments, return values and exceptions.
 """
 
 from agenthub.browse import AgentInfo, Listing, TaskInfo

@@ -26,7 +26,7 @@ def parse_addresses(text: str, source: str, default_port: int = DEFAULT_PORT) ->
 
 
 def parse_port(digits: str) -> int | None:
-    """The port number, or None if the text is none."""
+    """The port number, or None if the text is not a valid port."""
     return int(digits) if re.fullmatch("[0-9]{1,5}", digits) and 1 <= int(digits) <= 65535 else None
 
 

@@ -1,4 +1,4 @@
-"""The exceptions that the SDK raises, and those with which a handler decides what becomes of its task."""
+"""The exceptions that the SDK raises, and those that a handler raises to control retries."""
 
 from collections.abc import Iterable
 from urllib.parse import unquote
@@ -12,23 +12,23 @@ CODES: dict[int, grpc.StatusCode] = {code.value[0]: code for code in grpc.Status
 
 
 class PermanentError(Exception):
-    """Raised by a handler: the task will never succeed. Any other exception is another attempt later."""
+    """Raised by a handler if a retry can't succeed. The task is dead-lettered at once."""
 
 
 class RetryLater(Exception):
-    """Raised by a handler: the model or site is busy. The task comes again in so many seconds, and loses no attempt.
+    """Raised by a handler to requeue its task for `seconds` without using an attempt, as after a rate limit.
 
-    0, as of a missing header, stands for a second: else it would come at once, again and again.
+    0, which a missing header may become, means one second. Otherwise the task would be redelivered in a tight loop.
     """
 
     def __init__(self, seconds: float, reason: str = "busy") -> None:
-        # All arguments, as an exception from another process is made of them again.
+        # Pass all arguments, because unpickling recreates the exception from them.
         super().__init__(seconds, reason)
         self.ms = max(1, int(min(seconds if seconds > 0 else 1, 1e6) * 1000))
 
 
 class TaskFailedError(Exception):
-    """What was asked for has failed, expired or been cancelled: `result` says more."""
+    """The requested task has failed, expired or been cancelled. `result` has the details."""
 
     def __init__(self, result: Message) -> None:
         super().__init__(result)
@@ -39,17 +39,17 @@ class TaskFailedError(Exception):
 
 
 class HubError(RuntimeError):
-    """Why the broker has refused something. The text says what to do about it."""
+    """A refusal by the broker, or a connection failure."""
 
     def __init__(self, message: str, code: grpc.StatusCode, field: str = "", limit: str = "") -> None:
-        # All arguments, as an exception from another process is made of them again.
+        # Pass all arguments, because unpickling recreates the exception from them.
         super().__init__(message, code, field, limit)
         self.code = code
         """Such as PERMISSION_DENIED, INVALID_ARGUMENT or RESOURCE_EXHAUSTED."""
         self.field = field
-        """What is wrong, such as task.id, if it is a field."""
+        """The invalid field, such as task.id, or ''."""
         self.limit = limit
-        """The one that was reached, such as limits.taskBytes, if it is one."""
+        """The exceeded limit, such as limits.taskBytes, or ''."""
 
     def __str__(self) -> str:
         return str(self.args[0])

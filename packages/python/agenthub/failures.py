@@ -25,11 +25,11 @@ class Verdict:
 
     permanent: bool = False
     retry_later_ms: int = 0
-    """If set, the task is handed back for that long and loses no attempt."""
+    """If set, the task is requeued for that long without using an attempt."""
 
 
 def classify(error: BaseException, unreadable: BaseException | None = None, ancestors: Ancestors = ()) -> Verdict:
-    """The outermost exception with a meaning decides. `unreadable` is what parsing the task's payload has raised."""
+    """The outermost exception with a verdict decides. `unreadable` is the error from parsing the task's payload."""
     if isinstance(error, PermanentError) or error is unreadable:
         return Verdict(permanent=True)
     if isinstance(error, RetryLater):

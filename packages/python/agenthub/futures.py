@@ -48,7 +48,7 @@ class Answer(Future[T]):
 
 
 def running_answer() -> Answer[Any]:
-    """An answer that can't be cancelled, for an operation that can't be taken back."""
+    """An answer that can't be cancelled, for an operation that can't be undone."""
     answer = Answer[Any]()
     answer.set_running_or_notify_cancel()
     return answer

@@ -1,4 +1,4 @@
-"""What a handler gets, and how it is called."""
+"""The `Job` that a handler receives, and the threads and wrappers that run handlers."""
 
 import asyncio
 import contextlib
@@ -23,7 +23,7 @@ from agenthub.values import encode
 P = ParamSpec("P")
 T = TypeVar("T")
 
-# How long a thread without work stays, in seconds.
+# How long an idle thread is kept, in seconds.
 IDLE_S = 10
 
 
@@ -32,7 +32,7 @@ class Job:
 
     def __init__(self, session: Session, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
         self.attempt: int = delivery.attempt
-        """Which one this is: 1, 2 …"""
+        """The attempt number, from 1."""
         self._aborted = aborted
         self._looks = False
         self._session = session
@@ -40,20 +40,20 @@ class Job:
 
     @property
     def aborted(self) -> threading.Event:
-        """Set when the work is of no use any more: cancelled, or given to somebody else. Look at it now and then.
+        """Set when the task is cancelled, exceeds its time limit or is redelivered. Check it periodically.
 
-        What a handler that looks returns after that is no result.
+        If the handler has read this property, what it returns after an abort is discarded.
         """
         self._looks = True
         return self._aborted
 
     @property
     def given_up(self) -> bool:
-        """Whether the handler has looked, and may have stopped half-way."""
+        """Whether the task was aborted and the handler has read `aborted`, so that its output may be partial."""
         return self._looks and self._aborted.is_set()
 
     def progress(self, percent: float, message: str = "", data: object = None) -> None:
-        """Tells who asked how far it is, and what there is so far: whatever a handler may return. Best effort."""
+        """Reports progress to the requester. `data` is partial output, encoded like a result. Best effort."""
         try:
             payload, content_type = encode(data, "data")
             checked_text(message, "message")
@@ -70,7 +70,7 @@ class Job:
             self._session._say(progress=[update])
 
     def extend(self, seconds: float) -> None:
-        """Asks for so many seconds more from now on, if the task has `max_run_s`."""
+        """Extends the time limit to `seconds` from now, if the task has `max_run_s`."""
         self._session._extend(self._lease, seconds)
 
     def bind(self, function: Callable[P, T]) -> Callable[P, T]:
@@ -91,9 +91,9 @@ class Job:
 
 
 class Threads:
-    """Runs each call in a thread that has nothing else to do, as one that hangs must not keep others waiting.
+    """An unbounded thread pool, so that a hung call never delays others.
 
-    They are used again, because to start one takes long while others compute, and don't keep the program from ending.
+    Threads are reused, because starting one is slow while others hold the GIL. They are daemon threads.
     """
 
     def __init__(self) -> None:
@@ -128,7 +128,7 @@ class Threads:
             except queue.Empty:
                 if self._idle.acquire(blocking=False):
                     return
-                # It was just given one.
+                # A call was assigned to this thread just as it timed out.
                 call = self._calls.get()
 
 
@@ -136,16 +136,16 @@ Handler = Callable[[Message, Job], object]
 
 
 def threaded(handler: Handler) -> Handler:
-    """The handler as a thread can call it. If it is async, it runs on the loop that is running now.
+    """Wraps a handler so that a thread can call it. An async handler runs on the current event loop.
 
-    It fails if it has given up, as it may have returned half a text, and that would be the result. Raises TypeError if it
-    can't be called with a task and a job: else each task would fail, up to the last attempt.
+    The wrapper raises if the handler has seen an abort, so that partial output does not become the result. Raises
+    TypeError if the handler does not accept a task and a job, which would otherwise fail every attempt of every task.
     """
     try:
         inspect.signature(handler).bind("task", "job")
     except TypeError as error:
         raise TypeError(f"a handler is called with a task and a job: {error}") from error
-    except ValueError:  # Some built-in functions don't say what they take.
+    except ValueError:  # Some built-in functions have no signature.
         pass
     try:
         return on_loop(asyncio.get_running_loop(), whole(handler))
@@ -164,7 +164,7 @@ def whole(handler: Handler) -> Handler:
 
 
 def on_loop(loop: asyncio.AbstractEventLoop, handler: Handler) -> Handler:
-    """If the handler gives a coroutine, that runs on the loop, and is cancelled when it is aborted."""
+    """If the handler returns a coroutine, runs that on the loop, and cancels it on an abort."""
 
     def handle(task: Message, job: Job) -> object:
         answer: Any = handler(task, job)
@@ -176,7 +176,7 @@ def on_loop(loop: asyncio.AbstractEventLoop, handler: Handler) -> Handler:
             raise RetryLater(5, "the event loop has ended")
         finished: Future[asyncio.Task[object]] = Future()
         loop.call_soon_threadsafe(start_task, answer, job._aborted, finished)
-        # Not just until the abort: the handler keeps its slot while it cleans up.
+        # Wait for the end, not only for the abort: the handler keeps its slot while it cleans up.
         result = finished.result().result()
         if job._aborted.is_set():
             raise RuntimeError("aborted")

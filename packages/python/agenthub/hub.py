@@ -28,25 +28,25 @@ if TYPE_CHECKING:
 
 
 class Hub(Session):
-    """Works, publishes and asks in the name of an agent, from any thread.
+    """A thread-safe connection that works on, publishes and requests tasks as an agent.
 
-    It reconnects by itself, and everything that was asked of it goes on. Without an agent, results come to a name that
-    nobody else has, and are lost with the program.
+    It reconnects automatically; workers, requests and publishes continue on the new connection. Without `agent`,
+    results go to a generated name, and are lost when the program exits.
 
-    `address`, `token`, `tls` and `namespace` default to the `AGENTHUB_CLIENT_*` and `AGENTHUB_BROKER_*` variables, and the
-    address then to `localhost:50051`. A malformed value raises ValueError.
+    `address`, `token`, `tls` and `namespace` default to the `AGENTHUB_CLIENT_*` and `AGENTHUB_BROKER_*` variables, and
+    the address then to `localhost:50051`. A malformed value raises ValueError.
 
-    The token may be a function, for one that expires: it is called before each connection. `tls=True` trusts the system
-    root CAs; for others, and for client certificates, pass the result of `grpc.ssl_channel_credentials`.
+    For a token that expires, pass a function, which is called before each connection. `tls=True` trusts the system root
+    CAs; for a private CA or a client certificate, pass the result of `grpc.ssl_channel_credentials`.
 
-    `durability` is what your tasks must survive when they are acknowledged: a broker that can't do that refuses them.
+    `durability` is the minimum durability of published tasks. A broker that can't provide it refuses them.
 
-    `namespace` is the one to work in, for administrators of the default namespace.
+    `namespace` is the namespace to work in, for administrators of the default namespace.
 
     With `connect_timeout_s`, the constructor waits for the connection, and raises HubError if no broker accepts it in
-    that time. Without, it returns at once, and the hub keeps trying in the background.
+    that time. Without it, the constructor returns at once, and the hub connects in the background.
 
-    `tracer` is an OpenTelemetry tracer, or False for none. Default: that of the global provider, if one is set already.
+    `tracer` is an OpenTelemetry tracer, or False for none. Default: that of the global provider, if one is already set.
     """
 
     def __init__(
@@ -67,9 +67,9 @@ class Hub(Session):
         self._threads = Threads()
         self._publisher = Publisher(self, durability, self._traces)
         self._requester = Requester(self, self._publisher, self._traces, self._agent)
-        # By the number of their attachment.
+        # By attachment number.
         self._workers: dict[int, Worker] = {}
-        # Reads the results of requests, also while the session ends.
+        # Reads the results of requests, even while the session is closing.
         self._replies: Worker | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._open()
@@ -90,7 +90,7 @@ class Hub(Session):
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        # Its handlers may need the loop to finish.
+        # Async handlers need the event loop to finish.
         await asyncio.to_thread(self.close)
 
     def work(
@@ -98,11 +98,11 @@ class Hub(Session):
     ) -> Worker:
         """Calls `handler(task, job)` for each task of the mailbox, in a thread; if it is async, on the running loop.
 
-        Its return value is the result: bytes, text, or a JSON-serializable value. At most `concurrency` handlers run at a
-        time; one that was aborted counts until it returns, for ten seconds at most.
+        Its return value is the result: bytes, text, or a JSON-serializable value. At most `concurrency` handlers run at
+        a time; an aborted handler counts until it returns, for at most ten seconds.
 
-        `agent` names the worker, if it is another one than that of the hub. With `types`, tasks of others stay in the
-        mailbox. Called again for the same mailbox, worker and types, it replaces the handler.
+        `agent` names the worker; the default is the hub's agent. With `types`, tasks of other types stay in the
+        mailbox. A second call with the same mailbox, agent and types replaces the handler.
         """
         if mailbox.startswith("reply:"):
             raise ValueError(f"{mailbox} has no tasks: use `results`")
@@ -128,9 +128,9 @@ class Hub(Session):
             if self._over.is_set():
                 raise self._error or RuntimeError("the session is over")
             if mailbox.startswith("reply:") and mailbox in [each.mailbox for each in self._attachments.values()]:
-                # Each would get some of the results, and the others be missed.
+                # Two readers would each get only some of the results.
                 raise ValueError(f"{mailbox} is read already, perhaps for requests: use another agent for one of both")
-            # Who runs a cell of a notebook again means the new handler.
+            # Running a notebook cell again should replace the handler.
             same = (
                 number
                 for number, each in self._attachments.items()
@@ -151,11 +151,11 @@ class Hub(Session):
         self._workers.pop(attachment, None)
 
     def watch(self, mailbox: str, types: Iterable[str] = ()) -> Watch:
-        """Tells what happens to the tasks of a mailbox: they arrive, are being worked on, and end.
+        """Iterates over the task events of a mailbox, without affecting the tasks.
 
-        `for event in hub.watch("type:review"): print(event.state, event.executor)` sees all from the moment when this
-        returns. With asyncio, `async for` sees it from when it begins. Tasks wait for workers as if nobody watched. If the
-        broker restarts, or you don't ask for the next event for ten seconds, some may be missing, as the log says.
+        `for event in hub.watch("type:review"): print(event.state, event.executor)` sees all events after this call
+        returns. With asyncio, `async for` sees those after the loop begins. If the broker restarts, or the next event
+        is not read for ten seconds, events may be missing, which is logged.
         """
         self._check_process()
         watch = Watch(self, mailbox, types)
@@ -164,14 +164,14 @@ class Hub(Session):
         return watch
 
     def publish(self, mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> Answer[PublishAck]:
-        """Publishes a `task`. The answer is the broker's ack, or raises why it was refused.
+        """Publishes a `task`. The answer is the broker's ack, or raises the refusal.
 
         The ack's `duplicate` says whether the task was dropped because its id was in use; None means unknown.
         """
         return self._publisher.unattended(self._publisher.publish(task(mailbox, payload, **fields)))
 
     def publish_batch(self, tasks: Iterable[task_pb2.Task]) -> Answer[PublishAck]:
-        """Publishes many tasks at once. If some are refused, the answer raises why; the others are accepted.
+        """Publishes many tasks at once. If some are refused, the answer raises, and the others are still accepted.
 
         The ack's `is_duplicate(index)` says for each task whether its id was in use.
         """
@@ -185,9 +185,10 @@ class Hub(Session):
         on_progress: OnProgress | None = None,
         **fields: Unpack[TaskFields],
     ) -> Request:
-        """Publishes a `task` whose result is waited for. In a handler, it is cancelled with the handler's task.
+        """Publishes a `task`, and returns a future of its result. In a handler, it is cancelled with the handler's
+        task.
 
-        With an id and `keep_result` you can ask again, also after a crash, and get the same result.
+        With an id and `keep_result`, repeating the request returns the same result, even after a crash.
 
         `on_progress(report)` is called for each progress report, in order and before the result: in a thread, or on the
         running loop if it is async.

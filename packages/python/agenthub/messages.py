@@ -1,4 +1,4 @@
-"""What agents say to each other, and what is said of that."""
+"""Tasks, results, progress reports and task events."""
 
 import json
 import math
@@ -12,47 +12,47 @@ from agenthub.values import encode
 
 
 class Message:
-    """A task, a result, a progress report or an event: its fields, and what its payload says.
+    """A task, a result, a progress report or an event, with accessors for its payload.
 
-    `fields` has them as they are in task.proto and broker.proto, also those that are not listed here.
+    `fields` is the message of task.proto or broker.proto, which also has the fields that are not listed here.
     """
 
-    # All have these:
+    # Tasks, results and progress reports:
     to: str
     requester: str
     payload: bytes
     content_type: str
-    # A task, and its result:
+    # Tasks and results:
     type: str
     headers: Mapping[str, str]
     context_id: str
-    # A task:
+    # Tasks:
     id: str
     priority: str
-    """One of `TaskFields`, or unspecified, which is medium."""
-    # A result, and a progress report:
+    """A priority of `TaskFields`, or `unspecified`, which means medium."""
+    # Results and progress reports:
     task_id: str
     executor: str
     """The agent that works on the task."""
-    # A result:
+    # Results:
     outcome: str
     """How the task has ended: succeeded, failed, cancelled, expired, or delivered to a listener."""
     error: str
-    """What went wrong."""
+    """Why the task did not succeed."""
     attempts: int
-    """How many it took."""
-    # A progress report:
+    """How often the task was delivered."""
+    # Progress reports:
     percent: int
     message: str
-    # An event, which also has the id, type, requester, executor and error:
+    # Events, which also have id, type, requester, executor and error:
     state: str
-    """What the task is from now on: queued or delayed, running, and then how it has ended."""
+    """The new state: queued or delayed, running, and finally the outcome."""
     mailbox: str
     attempt: int
     at_ms: int
-    """When it was, in Unix milliseconds of the broker."""
+    """The time of the event in Unix milliseconds, by the broker's clock."""
     task: "Message | None"
-    """The task itself, when it has arrived."""
+    """The task itself, in its first event."""
 
     # What `text` or `json` has raised.
     unreadable: ValueError | None = None
@@ -60,7 +60,7 @@ class Message:
     def __init__(self, fields: task_pb2.Task | task_pb2.Result | task_pb2.Progress | broker_pb2.TaskEvent) -> None:
         self.fields = fields
 
-    if not TYPE_CHECKING:  # It would hide names that are wrong.
+    if not TYPE_CHECKING:  # Type checkers would otherwise accept misspelt attributes.
 
         def __getattr__(self, name: str) -> Any:
             value = getattr(self.fields, name)
@@ -70,20 +70,20 @@ class Message:
             return enum_name(self.fields, name) if field and field.enum_type else value
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # For other processes. Without this, an object that has no fields yet would look for them in itself.
+        # For pickling. Without it, `__getattr__` would recurse on an object that has no `fields` yet.
         return Message, (self.fields,)
 
     def __repr__(self) -> str:
         return f"{type(self.fields).__name__}({str(self.fields).strip()})"
 
     def text(self) -> str:
-        """The payload as text. Raises ValueError if it is none: see `json`."""
+        """The payload as text. Raises ValueError if it is not UTF-8; see `json`."""
         return str(self._read(bytes.decode, "text"))
 
     def json(self) -> Any:
-        """The payload as JSON; None if it is empty. Raises ValueError if it is something else.
+        """The payload as JSON; None if it is empty. Raises ValueError if it is not JSON.
 
-        If a handler lets that pass, its task fails for good, because another attempt would read the same.
+        Unless the handler catches that, the task fails permanently, because a retry would get the same payload.
         """
         return self._read(json.loads, "JSON") if self.payload else None
 
@@ -105,7 +105,7 @@ def enum_name(message: protobuf.Message, name: str) -> str:
 
 
 class Repeat(TypedDict):
-    """The times of a task that repeats."""
+    """The schedule of a repeating task."""
 
     cron: str
     """A cron expression: minute, hour, day of the month, month, weekday; or six fields, with seconds first."""
@@ -114,40 +114,40 @@ class Repeat(TypedDict):
 
 
 class TaskFields(TypedDict, total=False):
-    """What a task may have beside its mailbox and its payload. Times are in seconds."""
+    """The optional fields of a task. Times are in seconds."""
 
     id: str
-    """Names the task within its mailbox: to publish it again has no effect. Default: a new one."""
+    """The idempotency key within the mailbox: publishing it again has no effect. Default: a generated id."""
     keep_result: bool
-    """Whether the broker keeps the result, a day by default, so that the same id gets it again. It needs an id."""
+    """Keeps the result, for a day by default, so that a request with the same id gets it again. Needs an id."""
     type: str
-    """What kind of work it is. Default: the capability."""
+    """The kind of work. Default: the capability."""
     requester: str
-    """The agent that gets the result. Default: nobody; with `request` the agent of the hub."""
+    """The agent that gets the result. Default: none for `publish`, the hub's agent for `request`."""
     priority: Literal["low", "medium", "high", "critical", "urgent"]
     """Default: medium."""
     delay_s: float
-    """How long it waits before anybody gets it."""
+    """The delay before the first delivery."""
     repeat: Repeat
-    """Do it again and again, until it is cancelled. Each run is a task of its own, whose id ends with its time."""
+    """Runs the task on a schedule until it is cancelled. Each run is a separate task, whose id ends with its time."""
     ttl_s: float
-    """When to give up on it, from now on. A worker that has it may finish it."""
+    """The time from now after which the task expires. A running attempt may finish."""
     max_attempts: int
-    """How many may fail before it becomes a dead letter. Default: 5, unless the broker is told otherwise."""
+    """Attempts before the task is dead-lettered. Default: the broker's setting, normally 5."""
     backoff_s: float
-    """The pause after the first attempt. It doubles each time."""
+    """The backoff after the first attempt. It doubles with each attempt."""
     max_run_s: float
-    """How long one attempt may take. Default: as long as its worker lives."""
+    """The time limit of one attempt. Default: the broker's setting, normally none."""
     headers: Mapping[str, str]
-    """Small facts beside the payload, such as the tenant."""
+    """Metadata that is delivered with the payload, such as the tenant."""
     context_id: str
-    """The conversation that it belongs to."""
+    """The conversation that the task belongs to. It is copied to the result."""
     content_type: str
-    """Default: says what the payload is."""
+    """The media type of the payload. Default: derived from the payload."""
 
 
 def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> task_pb2.Task:
-    """A task for an agent (`planner`), for whoever has a capability (`type:summarize`), or for all agents (`*`).
+    """Creates a task for an agent (`planner`), a capability (`type:summarize`), or all agents (`*`).
 
     The payload is bytes, text, or a JSON-serializable value. Raises TypeError with the path of a part that is not, and
     ValueError if a field is unknown or invalid, or `keep_result` has no `id`.

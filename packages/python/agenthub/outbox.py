@@ -1,4 +1,4 @@
-"""A frame that the session sends until the broker has answered it."""
+"""A frame that the session resends until the broker acknowledges it."""
 
 from dataclasses import dataclass, field
 from typing import Any
@@ -18,7 +18,7 @@ class Unanswered:
     frame: session_pb2.ClientFrame
     answer: Answer[Any]
     _in_transit: bool = False
-    # What the acks of earlier tries have said about duplicates.
+    # The duplicate checks from the acks of earlier tries.
     _known: session_pb2.PublishAck = field(default_factory=session_pb2.PublishAck)
 
     def next_try(self) -> session_pb2.ClientFrame:
@@ -29,7 +29,7 @@ class Unanswered:
         return self.frame
 
     def refused_for_now(self, ack: session_pb2.PublishAck) -> None:
-        """Takes an ack after which the whole batch is sent again."""
+        """Records an ack with a temporary refusal, after which the whole batch is resent."""
         self._known.duplicates.extend(ack.duplicates)
         self._known.created.extend(ack.created)
         # After any other refusal, such as UNAVAILABLE, the task may have been stored.

@@ -12,9 +12,9 @@ from agenthub.shutdown import in_pool_worker
 from agenthub.tracing import Span, Traces
 from agenthub.v1 import session_pb2, task_pb2
 
-# When a batch is large enough to be as fast as it gets.
+# The batch size above which throughput no longer improves.
 BATCH_BYTES = 256 * 1024
-# How long a worker of a `multiprocessing.Pool` waits for an ack, in seconds: as long as a program waits at its end.
+# How long a worker of a `multiprocessing.Pool` waits for an ack, in seconds. The same as the wait at exit.
 POOL_WAIT_S = 15
 
 
@@ -50,7 +50,7 @@ class Publisher:
             durability=f"DURABILITY_{durability or 'unspecified'}".upper()
         ).durability
         self._traces = traces
-        # A publish that a pool worker has waited for in vain.
+        # A publish whose ack a pool worker has stopped waiting for.
         self._overdue: Answer[PublishAck] | None = None
 
     def publish(self, task: task_pb2.Task, *, id_is_generated: bool = False) -> Answer[PublishAck]:
@@ -68,9 +68,11 @@ class Publisher:
         return self._send(batches, self._traces.publish_batch([task for batch in batches for task in batch.tasks]))
 
     def unattended(self, answer: Answer[PublishAck]) -> Answer[PublishAck]:
-        """Guards a publish whose caller may never look at the answer: logs its failure, and outlasts a pool's end."""
+        """Guards a publish whose caller may ignore the answer: logs its failure, and in a pool worker waits for the
+        ack.
+        """
         answer.add_done_callback(log_failure)
-        # While the broker is away, a loop of publishes waits once.
+        # During an outage, only the first publish of a loop waits.
         must_wait = in_pool_worker() and (not self._overdue or self._overdue.done())
         if must_wait and concurrent.futures.wait([answer], POOL_WAIT_S).not_done:
             self._overdue = answer
@@ -109,7 +111,7 @@ def log_failure(answer: concurrent.futures.Future[PublishAck]) -> None:
 
 
 def portions(tasks: Iterable[task_pb2.Task]) -> Iterator[session_pb2.Publish]:
-    """Batches that a broker takes, as long as it takes each task."""
+    """Splits tasks into batches of at most `BATCH_BYTES`. A larger task gets its own batch."""
     batch, size = session_pb2.Publish(), 0
     for each in tasks:
         if batch.tasks and size + each.ByteSize() > BATCH_BYTES:

@@ -23,13 +23,16 @@ OnProgress = Callable[[Message], object]
 
 
 class Request(Answer[Message]):
-    """The result to come, or `TaskFailedError`. To cancel it cancels the task, unless its result is kept."""
+    """A future of a task's result, which may raise `TaskFailedError`.
+
+    Cancelling it cancels the task, unless the result is kept.
+    """
 
     progress = Message(task_pb2.Progress())
-    """The latest report of its worker."""
+    """The latest progress report."""
     accepted = False
-    """Whether the broker has the task."""
-    # Where the async handlers of its hub, or its progress callback, run.
+    """Whether the broker has acknowledged the task."""
+    # The event loop of the hub's async handlers, or of the progress callback.
     loop: asyncio.AbstractEventLoop | None = None
 
     def __init__(self, callback: "ProgressCallback | None" = None) -> None:

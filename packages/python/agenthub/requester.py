@@ -23,7 +23,7 @@ from agenthub.session import Session
 from agenthub.tracing import Span, Traces
 from agenthub.v1 import broker_pb2, task_pb2
 
-# How long the result of a task that has ended may take to arrive, in seconds.
+# How long the result of an ended task may take to arrive, in seconds.
 GRACE_S = 30
 # How many requests that got a kept result are remembered.
 REMEMBERED = 10_000
@@ -67,11 +67,11 @@ class Requester:
         self._poller = Poller()
         # Tasks whose result was polled. It may arrive a second time, by delivery.
         self._kept: deque[Key] = deque(maxlen=REMEMBERED)
-        # Mailboxes that nobody worked on, as the log says once.
+        # Mailboxes that were reported as having no worker.
         self._unserved: set[str] = set()
 
     def start(self) -> None:
-        """Starts the search for results that will never arrive."""
+        """Starts the thread that detects lost results."""
         threading.Thread(target=self._watch, daemon=True).start()
 
     def ask(self, task: task_pb2.Task, request: Request) -> None:
@@ -103,8 +103,8 @@ class Requester:
         key = result.to, result.task_id
         pending = self._pending.get(key)
         if pending is None and key not in self._kept:
-            # Another program of this agent may wait for it, or this one may ask again. Then it must come before `_watch`
-            # gives up.
+            # Another program of this agent may wait for the result, or this one may request it again. In that case it
+            # must be redelivered before `_detect_lost_results` fails the request.
             raise RetryLater(min(2**job.attempt, GRACE_S / 2), "nobody here has asked for it")
         # A result without an outcome is an interim status from an agent of the event bus.
         if pending and result.outcome != "unspecified":
@@ -142,7 +142,7 @@ class Requester:
                 self._cancel_if_abandoned(pending)
 
     def _cancel_if_abandoned(self, pending: Pending) -> None:
-        # Whoever has the result kept may ask again, and a cancelled task would never have one.
+        # A task with a kept result may be requested again, so it must not be cancelled.
         is_wanted = pending.requests or pending.keep_result
         if not is_wanted and pending.accepted and self._pending.get(pending.key) is pending:
             self._session.cancel(*pending.key)
@@ -175,7 +175,9 @@ class Requester:
         return Polled.UNCHANGED if pending.progress.report is before else Polled.CHANGED
 
     def _watch(self) -> None:
-        """Ends requests that would wait for ever: a result is given once, and a broker in memory forgets its tasks."""
+        """Fails requests whose result is lost: a result is delivered only once, and an in-memory broker loses its tasks
+        on a restart.
+        """
         missed: set[Pending] = set()
         pause = GRACE_S / 6
         while not self._session._over.wait(pause):
@@ -189,7 +191,7 @@ class Requester:
                         self._end(pending, RuntimeError(f"task {task_id} for {mailbox} {why}"))
 
     def _diagnose(self, pending: Pending) -> str:
-        """Why no result will come, unless it is on its way; or ''."""
+        """Why no result will arrive, unless it is already in flight; otherwise ''."""
         found = self._look_up(pending)
         if isinstance(found, grpc.StatusCode):
             return "is lost: ask again" if found == grpc.StatusCode.NOT_FOUND else ""
@@ -213,7 +215,8 @@ class Requester:
         if found.task.HasField("progress"):
             self._report(pending, found.task.progress, polled=True)
         if pending.awaits_push and found.task.state == broker_pb2.TASK_STATE_DEAD:
-            # A dead letter's stored result lacks the payload of the pushed one, so the push gets until the next lookup.
+            # A dead letter's stored result lacks the payload of the pushed one, so wait for the push until the next
+            # lookup.
             pending.awaits_push = False
         elif found.HasField("result"):
             self._kept.append(pending.key)

@@ -1,7 +1,6 @@
-"""A session with AgentHub, as docs/protocol.md explains it.
+"""The session protocol of docs/protocol.md.
 
-It reconnects by itself and goes on where it was: what was delivered stays here, and what was not acknowledged is said
-again.
+A session reconnects automatically. It keeps its leases, and resends everything that was not acknowledged.
 """
 
 import asyncio
@@ -31,11 +30,11 @@ from agenthub.shutdown import cancel_close_at_exit, close_at_exit
 from agenthub.v1 import admin_pb2_grpc, broker_pb2_grpc, session_pb2, task_pb2
 
 CHANNEL: list[tuple[str, int | str]] = [
-    # Else a new channel goes on with the connection of another one, also if that is dead.
+    # Otherwise a new channel reuses the connection of another channel, even a dead one.
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.max_receive_message_length", -1),
 ]
-# Trying again would not help.
+# Status codes that a retry can't fix.
 FINAL = {
     grpc.StatusCode.INVALID_ARGUMENT,
     grpc.StatusCode.PERMISSION_DENIED,
@@ -44,10 +43,10 @@ FINAL = {
 }
 
 PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED.value[0]
-# How often to see whether a policy allows a worker again, in milliseconds.
+# How often to retry an attachment that a policy has denied, in milliseconds.
 BARRED_MS = 5000
 
-# How large a frame may become that has several batches.
+# The maximum size of a frame that combines several batches.
 FRAME_BYTES = 256 * 1024
 # How long a handler has to stop when it is aborted by `close`, in seconds.
 HEED_S = 5
@@ -58,26 +57,26 @@ CALL_PAUSE_S = 0.25
 
 def later(ms: float, call: Callable[..., None], *args: Any) -> threading.Timer:
     timer = threading.Timer(ms / 1000, call, args)
-    # It must not keep the program from ending.
+    # The timer must not keep the process alive.
     timer.daemon = True
     timer.start()
     return timer
 
 
 class Session:
-    """What is said to the broker and heard from it, over as many connections as it takes."""
+    """Exchanges frames with the broker, over any number of consecutive connections."""
 
     def __init__(self, settings: Settings, client: str) -> None:
         self._settings = settings
         self._client = client
         self._process = os.getpid()
-        # Not all programs begin with the same broker.
+        # Shuffled, to spread clients over the brokers.
         self._addresses = itertools.cycle(random.sample(settings.addresses, len(settings.addresses)))
         self._channel = self._dial(settings.addresses[0], None)
         # Why the last connection has ended.
         self._trouble = ""
         self._proxy_cuts = ProxyCutDetector()
-        # Where a broker that leaves has sent us, and when to leave it at the latest.
+        # The redirect address from a draining broker, and the deadline for disconnecting from that broker.
         self._next, self._leave_at = "", math.inf
         self._lock = threading.Condition()
         self._numbers = itertools.count(1)
@@ -92,12 +91,12 @@ class Session:
         self._error: Exception | None = None
         self._closed: Answer[None] = running_answer()
         self._attachments: dict[int, session_pb2.Attach] = {}
-        # Why those that were accepted before are refused now; empty if they are not.
+        # For each attachment that was accepted once: why it is denied now, or ''.
         self._barred: dict[int, str] = {}
         self._closing = False
-        # The leases of what is worked on, and what is set when they are not ours any more.
+        # The held leases, each with the event that is set when it is lost.
         self._held: dict[bytes, Aborted] = {}
-        # What has no answer yet.
+        # Unacknowledged batches and cancel calls, by number.
         self._batches: dict[int, Unanswered] = {}
         self._thread = threading.Thread(target=self._run, daemon=True)
 
@@ -105,7 +104,7 @@ class Session:
         """Starts to connect in the background."""
         self._thread.start()
         threading.Thread(target=self._beat, daemon=True).start()
-        # Else a program that publishes and ends would lose what the broker has not acknowledged yet.
+        # Otherwise a program that publishes and exits would lose its unacknowledged tasks.
         close_at_exit(self.close)
 
     def _wait_connected(self, timeout_s: float) -> None:
@@ -136,12 +135,12 @@ class Session:
             self._over.wait(CALL_PAUSE_S)
 
     def cancel(self, mailbox: str, task_id: str) -> Answer[str]:
-        """Cancels a task, also one that repeats. The answer is `cancelled`, `too_late` or `not_found`."""
+        """Cancels a task or a schedule. The answer is `cancelled`, `too_late` or `not_found`."""
         call = session_pb2.CancelCall(mailbox=mailbox, task_id=task_id, reason=f"cancelled by {self._client}")
         return self._insist(session_pb2.ClientFrame(cancel=[call]))
 
     def wait(self) -> None:
-        """Returns when the session was closed, also by Ctrl-C; raises what the broker has ended it with for good."""
+        """Blocks until the session is closed or Ctrl-C is pressed. Raises the error that has ended the session, if any."""
         if asyncio._get_running_loop():
             raise RuntimeError("`await hub.wait_closed()`: to wait here would stop the event loop")
         with contextlib.suppress(KeyboardInterrupt):
@@ -151,17 +150,17 @@ class Session:
             raise self._error
 
     async def wait_closed(self) -> None:
-        """What `wait` is without asyncio. If it is cancelled, it closes the session."""
+        """The asyncio version of `wait`. Cancelling it closes the session."""
         try:
             await self._closed
         finally:
             self.close()
 
     def close(self, grace_s: float = 10) -> None:
-        """Takes no more tasks, and ends the session when handlers have finished, or after that time.
+        """Stops taking tasks, and ends the session when the handlers have finished, or after `grace_s`.
 
-        What is left goes to others, and its handlers have five seconds to heed `job.aborted`. The end of the program
-        closes it, too. On an event loop it returns at once, as to wait would stop async handlers.
+        Remaining tasks are requeued, and their handlers have five seconds to react to `job.aborted`. It is also called
+        at exit. On an event loop it returns at once, because blocking would stop async handlers.
         """
         cancel_close_at_exit(self.close)
         if os.getpid() != self._process:
@@ -191,16 +190,16 @@ class Session:
         return grpc.secure_channel(address, credentials, [*CHANNEL, *override])
 
     def _stop_workers(self) -> None:
-        """For who works: the session is about to close. Must not wait for anything."""
+        """Hook that is called before the session closes. Must not block."""
 
     def _delivered(self, delivery: session_pb2.Delivery, aborted: Aborted) -> None:
-        """For who works: must not wait for anything."""
+        """Hook that is called for each delivery. Must not block."""
 
     def _progressed(self, progress: task_pb2.Progress) -> None:
-        """For who asks: must not wait for anything."""
+        """Hook that is called for each progress report. Must not block."""
 
     def _check_process(self) -> None:
-        """Raises in a fork, which has none of the threads, and where `_lock` may stay locked for ever."""
+        """Raises in a forked child, which has none of the threads, and where `_lock` may stay locked forever."""
         if os.getpid() != self._process:
             raise RuntimeError("this process is a fork of the one that made the Hub: make a Hub after the fork")
 
@@ -216,9 +215,9 @@ class Session:
         self._say(extend=[session_pb2.Extend(lease=lease, run_ms=int(seconds * 1000))])
 
     def _insist(self, frame: session_pb2.ClientFrame) -> Answer[Any]:
-        """Says a batch, or a cancellation, until it is answered, also on new connections.
+        """Sends a batch or a cancel call, and resends it on each new connection until it is acknowledged.
 
-        The future has the ack, or raises why something was refused.
+        The future has the ack, or raises the refusal.
         """
         self._check_process()
         future = running_answer()
@@ -238,7 +237,7 @@ class Session:
         return future
 
     def _counts(self, lease: bytes) -> bool:
-        """Whether to fail now is an attempt. What was aborted, or is left at the end, goes to others as it was."""
+        """Whether a failure uses an attempt. Tasks that were aborted, or fail during shutdown, are requeued instead."""
         aborted = self._held.get(lease)
         return aborted is not None and not aborted.is_set() and not self._closing
 
@@ -254,9 +253,9 @@ class Session:
             self._lock.notify_all()
 
     def _release(self, lease: bytes) -> None:
-        """Hands a task back untouched. For an aborted lease, that frees its slot in the broker's throttle.
+        """Requeues a task without using an attempt. For an aborted lease, that frees its slot in the broker's throttle.
 
-        Sent once, and its ack is ignored: the broker also releases a lease that the session does not list any more.
+        Sent once, and its ack is ignored: the broker also releases a lease that the session no longer lists.
         """
         with self._lock:
             self._held.pop(lease, None)
@@ -266,7 +265,7 @@ class Session:
 
     def _repeat(self, number: int) -> None:
         with self._lock:
-            # Before it is welcome, nobody knows how much the broker takes at once.
+            # The broker's limits are unknown until the welcome.
             if not self._welcomed or number not in self._batches:
                 return
             unanswered = self._batches[number]
@@ -282,7 +281,8 @@ class Session:
         try:
             self._talk()
         except Exception as error:
-            # As when no thread can be had for a handler: who does not listen must not keep tasks.
+            # For example, no thread could be started for a handler. A session that has stopped reading must not keep
+            # its tasks.
             log.exception("the session has ended")
             self._error = error
         with self._lock:
@@ -314,7 +314,7 @@ class Session:
                     return
                 is_draining = self._leave_at < math.inf
                 was_reset = self._proxy_cuts.disconnected("" if is_draining else error.details() or "")
-                # A broker may be away for an hour.
+                # Log each error once, because an outage may last for hours.
                 if self._trouble != (trouble := f"{error.code().name}: {error.details()}"):
                     self._trouble = trouble
                     # After a reset, the next attempt shows whether the proxy or the broker is at fault.
@@ -322,16 +322,16 @@ class Session:
                     log.log(level, "the connection to %s has ended: %s", self._at, trouble)
                 failure = rpc_error(error)
                 expired = self._welcomed and error.code() == grpc.StatusCode.UNAUTHENTICATED
-                # A proxy that has no broker just now answers with HTTP 404, for example: that is no refusal.
+                # A proxy without a backend may answer with HTTP 404, which is not a refusal by a broker.
                 proxied = "http2 header" in (error.details() or "")
                 if error.code() == grpc.StatusCode.ABORTED or failure.field == "hello.session_id":
-                    # The session is somebody else's now: begin a new one.
+                    # Another client has taken over the session id, so begin a new session.
                     self._id = ""
                 elif error.code() in FINAL and not expired and not proxied:
                     self._error = failure
                     return
             finally:
-                # gRPC's thread, which waits for what to send, ends as well.
+                # Ends the gRPC thread that waits for outgoing frames.
                 self._out.put(None)
             self._over.wait(pause * random.uniform(0.5, 1))
             pause = min(2 * pause, 5)
@@ -343,13 +343,13 @@ class Session:
             except Exception:
                 if not self._incarnation:
                     raise
-                # A file is just being replaced, for example. The session outlives that.
+                # A file may be in the middle of a rotation, which must not end the session.
                 log.warning("the token or the certificates can't be read now", exc_info=True)
                 self._over.wait(1)
         return "", None
 
     def _connect(self) -> Iterable[session_pb2.ServerFrame] | None:
-        """Opens a stream, unless the session is over, and says first what the broker may not know."""
+        """Opens a stream and sends the hello with the session's state. Returns None if the session has ended."""
         token, credentials = self._current_credentials()
         with self._lock:
             if self._over.is_set():
@@ -369,7 +369,7 @@ class Session:
             self._channel.close()
             self._at = self._next or next(self._addresses)
             self._channel = self._dial(self._at, credentials)
-            # If that one can't be reached, our own addresses count again.
+            # A redirect is tried once; after that the configured addresses apply again.
             self._next, self._leave_at = "", math.inf
             self._broker = broker_pb2_grpc.BrokerStub(self._channel)
             self._admin = admin_pb2_grpc.AdminStub(self._channel)
@@ -380,7 +380,9 @@ class Session:
             return stream
 
     def _frames(self, out: "queue.SimpleQueue[session_pb2.ClientFrame | None]") -> Iterator[session_pb2.ClientFrame]:
-        """What is said on a connection. Batches that gather while others are sent go together: each message takes long."""
+        """Yields the outgoing frames of a connection. Queued batches are merged, because each gRPC message is
+        expensive.
+        """
         whole, size = session_pb2.ClientFrame(), 0
         while frame := out.get():
             most = min(FRAME_BYTES, self._limits.frame_bytes) // 2
@@ -398,7 +400,7 @@ class Session:
                 yield frame
 
     def _beat(self) -> None:
-        """Renews all leases, and tells which ones there are: the first four words, by exclusive or."""
+        """Sends heartbeats, which renew all leases. The hash is the XOR of the first four 32-bit words of each lease."""
         while not self._over.wait(self._heartbeat_s):
             with self._lock:
                 now = time.monotonic()
@@ -412,7 +414,7 @@ class Session:
                 self._say(heartbeat=session_pb2.Heartbeat(in_flight=len(self._held), hash=combined))
 
     def _leases(self) -> list[bytes]:
-        """Those that are worked on, and those whose end is not acknowledged."""
+        """The held leases, and those whose settlement is not yet acknowledged."""
         settles = [settle for each in self._batches.values() for settle in each.frame.settle]
         return [*self._held, *(settle.settlements[0].lease for settle in settles)]
 
@@ -454,10 +456,10 @@ class Session:
             if delivery.attachment in self._attachments:
                 aborted = self._held[delivery.lease] = Aborted()
                 self._delivered(delivery, aborted)
-            else:  # It has crossed the detach.
+            else:  # The delivery raced with the detach.
                 self._release(delivery.lease)
         if frame.go_away.draining:
-            # It takes no more tasks. If it names no other broker, there may be none: then end first what we can.
+            # If the draining broker names no other broker, there may be none, so finish running tasks first.
             patience_s = 0 if frame.go_away.address else 0.8 * frame.go_away.deadline_ms / 1000
             self._next, self._leave_at = frame.go_away.address, time.monotonic() + patience_s
         if frame.list_in_flight:
@@ -474,7 +476,7 @@ class Session:
         if self._barred.get(number) != refusal.message:
             log.error("%s was refused: %s", mailbox, refusal.message)
         if not wait_ms:
-            # Who works on nothing, or waits for results that never come, must not look as if all were well.
+            # End the session. A worker without a mailbox, or a requester without results, must not appear healthy.
             raise refused([refusal], f"{mailbox} was refused: ")
         if number in self._barred:
             self._barred[number] = refusal.message
@@ -482,7 +484,7 @@ class Session:
 
     def _attach_again(self, attach: session_pb2.Attach, incarnation: int) -> None:
         with self._lock:
-            # A later connection has begun with it.
+            # A newer connection has already sent the attachment in its hello.
             if incarnation == self._incarnation and self._attachments.get(attach.attachment) is attach:
                 self._say(attach=[attach])
 

@@ -1,4 +1,4 @@
-"""To see what other agents do."""
+"""Polls the task events of a mailbox."""
 
 import asyncio
 from collections import deque
@@ -12,24 +12,24 @@ from agenthub.messages import Message
 from agenthub.session import FINAL, Session
 from agenthub.v1 import broker_pb2
 
-# How long to wait before asking for further events, and how often to see whether a policy allows it again, in seconds.
+# The polling interval, and the interval while a policy denies watching, in seconds.
 PAUSE_S = 0.25
 BARRED_S = 5
 
 
 class Watch:
-    """What happens to the tasks of a mailbox, one event after the other. It ends with its hub."""
+    """An iterator over the task events of a mailbox. It ends when its hub is closed."""
 
     def __init__(self, session: Session, mailbox: str, types: Iterable[str]) -> None:
         self._session = session
         self._request = broker_pb2.WatchTasksRequest(mailbox=mailbox, types=types)
         self._events: deque[Message] = deque()
         self._pause = 0.0
-        # What was wrong the last time.
+        # The error message of the last poll.
         self._trouble: str | None = None
 
     def begin(self) -> None:
-        """Returns when what happens next is seen."""
+        """Blocks until the watch has its start position, so that no later event is missed."""
         while not self._request.after and not self._look():
             pass
 
@@ -52,7 +52,7 @@ class Watch:
         return self._events.popleft()
 
     def _look(self) -> bool:
-        """Asks for events after a pause, and returns whether the session is over. Raises what has ended it for good."""
+        """Polls after a pause. Returns whether the session has ended, and raises the error that ended it, if any."""
         session, mailbox = self._session, self._request.mailbox
         if session._over.wait(self._pause):
             if session._error:

@@ -33,7 +33,7 @@ class Attempt:
 
 
 class Worker:
-    """What `Hub.work` returns: a handle to stop this worker while the hub goes on."""
+    """Returned by `Hub.work`. Stops one worker without closing the hub."""
 
     def __init__(
         self, session: Session, threads: Threads, traces: Traces, handler: Handler, attach: session_pb2.Attach
@@ -51,10 +51,10 @@ class Worker:
         self._waiting: dict[Attempt, None] = {}
 
     def close(self, grace_s: float = 10) -> None:
-        """Takes no more tasks, and returns when the running handlers have finished, or after that time.
+        """Stops taking tasks, and returns when the running handlers have finished, or after `grace_s`.
 
-        Handlers that are left are aborted, and have five more seconds. Their tasks go to other workers, and lose no
-        attempt. On an event loop and in a handler it returns at once; see `wait_closed`.
+        Remaining handlers are aborted, and have five more seconds. Their tasks are requeued without using an attempt.
+        On an event loop and in a handler it returns at once; see `wait_closed`.
         """
         self._session._check_process()
         with self._lock:
@@ -70,12 +70,12 @@ class Worker:
         await asyncio.wait([self._closed, self._session._closed], return_when=asyncio.FIRST_COMPLETED)  # type: ignore[type-var]
 
     def _replace(self, handler: Handler, attach: session_pb2.Attach) -> None:
-        """Takes another handler and concurrency for the tasks that have not started."""
+        """Replaces the handler and the concurrency for tasks that have not started."""
         self._handler, self._attach = handler, attach
         self._start_waiting()
 
     def _stop(self) -> None:
-        """Detaches from the mailbox, and hands back the tasks that have not started."""
+        """Detaches from the mailbox, and requeues the tasks that have not started."""
         self._session._detach(self._attach.attachment)
         for attempt in list(self._waiting):
             self._session._abort([attempt.delivery.lease])
@@ -177,6 +177,6 @@ class Worker:
             settlement.failed.retryable = not verdict.permanent
         elif delivery.HasField("task"):
             settlement.released.after_ms = verdict.retry_later_ms
-        else:  # For results, attempts count, because the pauses grow with them.
+        else:  # A result is failed instead of released, because its backoff grows with the attempts.
             settlement.failed.retryable, settlement.failed.retry_after_ms = True, verdict.retry_later_ms
         return settlement
