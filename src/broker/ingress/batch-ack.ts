@@ -35,3 +35,16 @@ export class BatchAck {
     this.done(1);
   }
 }
+
+/** One item of a batch. */
+export interface BatchItem {
+  readonly ack: BatchAck;
+  readonly index: number;
+}
+
+/** For a publisher that wants to know whether the ids of its tasks were already in use. */
+export interface DuplicateReports {
+  isChecked(index: number): boolean;
+  /** Called before the batch is settled, for each checked task whose status is known. */
+  report(index: number, isDuplicate: boolean): void;
+}

@@ -1,85 +1,59 @@
+import { checkRepeat } from '../../core/cron.ts';
+import { DEFAULT_NAMESPACE, isIn } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { OutboxMessage } from '../../core/shard/outbox.ts';
+import { Flag, Kind } from '../../core/shard/task-table.ts';
+import { ChurnMap } from '../../std/collections/churn-map.ts';
+import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import { fnv1aText } from '../../std/hash/fnv1a.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId, idKey } from '../../std/hash/id-hash.ts';
-import { DEFAULT_NAMESPACE, isIn } from '../../core/namespace.ts';
-import type { StoredEntries } from '../../core/shard/recent-duplicates.ts';
-import { DuplicateStatus } from '../../core/shard/recent-duplicates.ts';
-import { Flag, Kind } from '../../core/shard/task-table.ts';
-import { checkRepeat } from '../../core/cron.ts';
-import type { Log } from '../../log/log.ts';
-import { backoffFor } from '../../log/log.ts';
-import type { Metrics } from '../../obs/metrics.ts';
-import { ChurnMap } from '../../std/collections/churn-map.ts';
-import { backoff } from '../../std/backoff.ts';
-import type { Clock, Random } from '../../std/clock.ts';
-import { HubError, limitReached, toHubError } from '../../std/errors.ts';
+import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/client-frame.ts';
-import { Entry, SCHEDULE_VERSION, sessionWords, versionOf } from '../../wire/records/entry.ts';
-import { readTasks, TasksRecordWriter } from '../../wire/records/tasks-record.ts';
-import { TextCache } from '../../wire/codec/text-cache.ts';
 import { LAST_MS, rehashed, TaskScan, withId } from '../../wire/native/task-scan.ts';
-import type { ImportedEntry } from './import-export.ts';
-import type { Done } from '../../std/done.ts';
+import { SCHEDULE_VERSION, sessionWords, versionOf } from '../../wire/records/entry.ts';
+import type { TaskAppenderOptions } from './appender.ts';
+import { TaskAppender } from './appender.ts';
+import type { DuplicateReports } from './batch-ack.ts';
 import { BatchAck } from './batch-ack.ts';
+import type { ImportedEntry } from './import-export.ts';
+import type { KnownIdsQuery } from './refusals.ts';
+import { Refusals } from './refusals.ts';
 
-/** How long an append is repeated while the log is unavailable, in milliseconds. */
-const GIVE_UP_MS = 15_000;
-
-/**
- * Inside the cluster, the addressee and the requester of a task include their namespace. So the task may be larger by
- * this many bytes.
- */
+/** How many bytes a task may grow when its addressee and requester are qualified with their namespace. */
 const NAMESPACE_BYTES = 256;
 
-/** What comes from another cluster may be larger than a task by this many bytes: a result repeats much of its task. */
-const BESIDE_BYTES = 64 * 1024;
+/** How many bytes an imported entry may exceed the task size limit: a result repeats much of its task. */
+const IMPORT_EXTRA_BYTES = 64 * 1024;
 
-/** The most tasks of a batch that may repeat: to find out when each is due can take a millisecond. */
-const MOST_SCHEDULES = 100;
+/** The maximum number of schedules in a batch. Computing the first due time of each can take a millisecond. */
+const MAX_SCHEDULES = 100;
 
-/** What the ingress needs to know about shards. The answers may be slightly out of date. */
+/** What the ingress needs to know about shards. The values may be slightly stale. */
 export interface Capacity {
-  /** The error if the log of the shard has no room for tasks. `waiting` bytes are already on their way to it. */
+  /** The error if the log of the shard has no room for tasks, given that `waiting` bytes are being appended. */
   logFull(shard: number, waiting: number): HubError | undefined;
   /** The error if the mailbox has reached a limit. */
   full(shard: number, mailbox: string): HubError | undefined;
-  /**
-   * Asks whether the shard knows these tasks already, in which case they need no room. Each hash has four words.
-   * `answer` is called once, with an error if the owner could not be asked.
-   */
-  known(shard: number, hashes: Uint32Array, answer: Done<readonly boolean[]>): void;
-  /** The error if nothing at all is accepted now. */
+  /** Tasks with known ids need no room. */
+  readonly known: KnownIdsQuery;
+  /** The error if the broker accepts no tasks at all. */
   closed(): HubError | undefined;
-  /**
-   * Number of agents' mailboxes of the namespace that have an attachment in the shard. If another broker serves the
-   * shard, this is what it reported last.
-   */
+  /** Number of attached agents of the namespace in the shard. For a remote shard, from its owner's last report. */
   recipients(shard: number, namespace: string): number;
-  /** Whether {@link recipients} is exact, so that nobody misses a broadcast if it is 0. */
+  /** Whether {@link recipients} is exact, so that a broadcast may skip the shard if it is 0. */
   isExact(shard: number): boolean;
 }
 
 /** Options of {@link Ingress}. */
-export interface IngressOptions {
-  readonly log: Log;
-  /** Texts that it shares with the owners. */
+export interface IngressOptions extends TaskAppenderOptions {
+  /** Shared with the owners. */
   readonly known: TextCache;
   readonly atlas: ShardMap;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly metrics: Metrics;
   readonly fullness: Capacity;
-  /** Asks the owner which entries are duplicates. `done` is called once; without an answer, with an empty list. */
-  readonly checkDuplicates: (
-    shard: number,
-    entries: StoredEntries,
-    done: (statuses: readonly DuplicateStatus[]) => void,
-  ) => void;
   readonly taskBytes: number;
   readonly batchTasks: number;
-  /** The level of the cluster, see `Cluster.level`. */
+  /** The feature level of the cluster, see `Cluster.level`. */
   readonly level: () => number;
 }
 
@@ -88,26 +62,26 @@ export interface CallMetadata {
   get(name: string): readonly unknown[];
 }
 
-/** Who publishes a batch, what they may publish, and where the outcomes go. */
+/** The publisher of a batch: its identity, its permissions and the receivers of the outcomes. */
 export interface PublishContext {
-  /** The metadata, if the batch came with a call of its own. Only traces use it. */
-  readonly carried?: CallMetadata;
-  /** Id of the session, or ''. */
+  /** The metadata of a unary call. Used only for tracing. */
+  readonly carried?: CallMetadata | undefined;
+  /** The id of the publishing session, or ''. */
   readonly origin: string;
-  /** Whether the session reads the results of this agent. Default: it does. */
+  /** Whether the session reads the results of this agent. Default: true. */
   readonly reads?: ((requester: string) => boolean) | undefined;
-  /** The namespace that all names in the tasks must belong to. Default: the default one. */
+  /** The namespace that all names in the tasks must belong to. */
   readonly namespace?: string | undefined;
-  /** Returns an error if the publisher may not publish such a task. Default: everything is allowed. */
+  /** Authorizes each task. Returns an error if the publisher may not publish the task. */
   readonly guard?: ((mailbox: string, type: string, requester: string) => HubError | undefined) | undefined;
   /**
    * Returns an error if the publisher has reached a limit. A task that is already in the log is acknowledged anyway.
    */
   readonly refusal?: ((index: number) => HubError | undefined) | undefined;
   readonly ticket: BatchAck;
-  /** Is told the shard of each task. */
-  readonly traffic?: { note(shard: number): void };
-  /** Called for each task that came without an id, with its new id. */
+  /** Counts the shard of each task. */
+  readonly traffic?: { note(shard: number): void } | undefined;
+  /** Called for each task without an id, with the id that it was assigned. */
   readonly assigned: (index: number, id: string) => void;
   /** Called for each broadcast, with the number of recipients. */
   readonly recipients: (index: number, count: number) => void;
@@ -115,149 +89,95 @@ export interface PublishContext {
   readonly duplicates?: DuplicateReports | undefined;
 }
 
-/** For a publisher that wants to know whether the ids of its tasks were already in use. */
-export interface DuplicateReports {
-  isChecked(index: number): boolean;
-  /** Called before the ticket is settled, for each checked task whose status is known. */
-  report(index: number, isDuplicate: boolean): void;
-}
-
-/** Items of a batch whose outcome depends on the same record. */
-interface Share {
-  readonly ticket: BatchAck;
-  readonly indexes: number[];
-}
-
-/** An item of a batch. */
-interface Item {
-  readonly ticket: BatchAck;
-  readonly index: number;
-}
-
-/** An item whose publisher wants to know whether it is a duplicate. */
-interface Check extends Item {
-  /** Its index in the record. */
-  readonly entry: number;
-  readonly duplicates: DuplicateReports;
-}
-
-interface Pending {
-  readonly writer: TasksRecordWriter;
-  shares: Share[];
-  checks: Check[];
-  forwards: ((error: HubError | undefined) => void)[];
-  behind: (() => void)[];
-  readonly sealed: Sealed[];
-  /** Bytes of complete records that the log has not acknowledged. */
-  waiting: number;
-  inFlight: Sealed | undefined;
-  scheduled: boolean;
-}
-
-interface Sealed {
-  readonly record: Buffer;
-  readonly tag: number;
-  readonly shares: Share[];
-  readonly checks: readonly Check[];
-  readonly forwards: ((error: HubError | undefined) => void)[];
-  /** Called when it is known whether the log has the record. */
-  readonly behind: (() => void)[];
-}
-
-/**
- * Accepts tasks: checks them, finds their shard, and appends them to its log. While one record of a shard is in flight,
- * everything else for that shard gathers in the next one. So records grow under load, and an idle broker appends at
- * once. Outcomes follow the log's ack, never precede it.
- */
+/** Accepts tasks: validates and authorizes them, finds their shard, checks its capacity, and has them appended. */
 export class Ingress {
   private readonly options: IngressOptions;
-  private readonly pending: (Pending | undefined)[] = [];
+  private readonly appender: TaskAppender;
+  private readonly refusals: Refusals;
   private readonly key: IdKey;
-  private readonly bareScan: TaskScan;
-  /**
-   * For other namespaces than the default one. Separate, so that names with a namespace are not accepted without one.
-   */
-  private qualifiedScan: TaskScan | undefined;
-  /** The one of these two that reads the current batch. */
-  private scan: TaskScan;
-  /** How many tasks of the current batch repeat. */
-  private schedules = 0;
-  private appended = 0;
-  private made = 0;
   private readonly idPrefix: string;
-  /** What {@link logFull} has found for the current batch, by shard. */
-  private readonly asked = new ChurnMap<number, HubError | undefined>();
-  /** What {@link full} has found for the last mailbox. */
+  private assignedIds = 0;
+  /** For the default namespace. It refuses qualified names, which is why other namespaces have their own scan. */
+  private readonly bareScan: TaskScan;
+  private qualifiedScan: TaskScan | undefined;
+  /** The scan of the current batch, which holds the fields of the current task. */
+  private scan: TaskScan;
+  /** Number of schedules in the current batch. */
+  private schedules = 0;
+  /** Caches {@link logFull} for the current batch, by shard. */
+  private readonly fullLogs = new ChurnMap<number, HubError | undefined>();
+  /** Caches {@link full} for the last mailbox. */
   private last: { mailbox: string; full: HubError | undefined } = { mailbox: '', full: undefined };
-  /** Bytes of complete records that the logs have not acknowledged. */
-  waitingBytes = 0;
 
   constructor(options: IngressOptions) {
     this.options = options;
     this.key = idKey(options.log.generation);
     this.scan = this.bareScan = new TaskScan(this.key, options.known);
     this.idPrefix = options.random.token(6);
+    this.refusals = new Refusals(options.metrics, options.fullness.known);
+    this.appender = new TaskAppender(options, this.refusals, this.idPrefix);
   }
 
-  /** Publishes the serialized tasks in `bytes`. The ticket of the publication gets the outcome of each. */
-  publish(bytes: Uint8Array, tasks: Ranges, publication: PublishContext): void {
-    const { batchTasks } = this.options;
-    const { ticket, namespace } = publication;
-    this.scan =
-      namespace === undefined
-        ? this.bareScan
-        : (this.qualifiedScan ??= new TaskScan(this.key, this.options.known, true));
-    const closed = this.options.fullness.closed();
-    // The same for all of them: an error is expensive.
+  /** Bytes of sealed records that the logs have not acknowledged. */
+  get waitingBytes(): number {
+    return this.appender.waitingBytes;
+  }
+
+  /** Publishes the serialized tasks in `bytes`, and reports the outcome of each to the context's {@link BatchAck}. */
+  publish(bytes: Uint8Array, tasks: Ranges, context: PublishContext): void {
+    const { batchTasks, fullness } = this.options;
+    const { ticket } = context;
+    this.beginBatch(context);
+    const closed = fullness.closed();
+    // One error for all surplus tasks, because creating an error is expensive.
     const tooMany =
       tasks.count > batchTasks
         ? limitReached('limits.batchTasks', `a batch has at most ${batchTasks} tasks; split it`)
         : undefined;
-    this.schedules = 0;
-    this.asked.clear();
-    this.last = { mailbox: '', full: undefined };
-    const words = sessionWords(publication.origin);
-    this.scan.head.originHigh = words.high;
-    this.scan.head.originLow = words.low;
     for (let index = 0; index < tasks.count; index++) {
-      if (closed?.code === 'unavailable') this.refuse(ticket, index, closed);
-      else if (tooMany && index >= batchTasks) this.refuse(ticket, index, tooMany);
-      else this.accept(bytes, tasks.start(index), tasks.end(index), index, publication, closed);
+      if (closed?.code === 'unavailable') this.refusals.refuse(ticket, index, closed);
+      else if (tooMany && index >= batchTasks) this.refusals.refuse(ticket, index, tooMany);
+      else this.accept(bytes, tasks.start(index), tasks.end(index), index, context, closed);
     }
   }
 
-  /** Appends parcels from the outbox of the shard `source` to the log of `destination`. */
+  /** Appends messages from the outbox of the shard `source` to the log of `destination`. */
   forward(
     destination: number,
     source: number,
-    parcels: readonly OutboxMessage[],
+    messages: readonly OutboxMessage[],
     done: (error: HubError | undefined) => void,
   ): void {
-    const pending = this.room(
-      destination,
-      parcels.reduce((sum, { entry }) => sum + entry.length, 0),
-    );
-    pending.writer.forward(source, parcels[0]!.number, parcels);
-    pending.forwards.push(done);
-    this.schedule(destination, pending);
+    this.appender.addForwarded(destination, source, messages, done);
   }
 
-  /** Appends something from another cluster, unless there is no room. The ticket gets the outcome. */
-  import(arriving: ImportedEntry, index: number, ticket: BatchAck): void {
+  /** Appends an entry from another cluster, if there is room. Its outcome goes to item `index` of `ack`. */
+  import(imported: ImportedEntry, index: number, ack: BatchAck): void {
     const { fullness, atlas, taskBytes, level } = this.options;
-    const { mailbox, entry } = arriving;
-    if (versionOf(entry) > level()) return this.refuse(ticket, index, tooEarly());
-    if (entry.length > taskBytes + BESIDE_BYTES)
-      return this.refuse(ticket, index, tooLarge(entry.length, taskBytes));
+    const { mailbox, entry } = imported;
+    if (versionOf(entry) > level()) return this.refusals.refuse(ack, index, schedulesUnsupported());
+    if (entry.length > taskBytes + IMPORT_EXTRA_BYTES)
+      return this.refusals.refuse(ack, index, tooLarge(entry.length, taskBytes));
     const shard = atlas.shardOf(mailbox);
     const full =
       fullness.closed() ??
-      fullness.logFull(shard, this.pending[shard]?.waiting ?? 0) ??
+      fullness.logFull(shard, this.appender.waitingBytesOf(shard)) ??
       fullness.full(shard, mailbox);
-    if (full) return this.refuse(ticket, index, full);
-    const pending = this.room(shard, entry.length);
-    pending.writer.put(arriving);
-    this.share(shard, pending, index, ticket);
+    if (full) this.refusals.refuse(ack, index, full);
+    else this.appender.addImported(shard, imported, index, ack);
+  }
+
+  private beginBatch({ namespace = DEFAULT_NAMESPACE, origin }: PublishContext): void {
+    this.scan =
+      namespace === DEFAULT_NAMESPACE
+        ? this.bareScan
+        : (this.qualifiedScan ??= new TaskScan(this.key, this.options.known, true));
+    this.schedules = 0;
+    this.fullLogs.clear();
+    this.last = { mailbox: '', full: undefined };
+    const words = sessionWords(origin);
+    this.scan.head.originHigh = words.high;
+    this.scan.head.originLow = words.low;
   }
 
   private accept(
@@ -265,335 +185,162 @@ export class Ingress {
     start: number,
     end: number,
     index: number,
-    publication: PublishContext,
+    context: PublishContext,
     closed: HubError | undefined,
   ): void {
     const { scan } = this;
-    const { taskBytes, atlas, clock } = this.options;
-    const { ticket, namespace } = publication;
     try {
-      const barred = publication.refusal?.(index) ?? closed;
-      if (end - start > (namespace === undefined ? taskBytes : taskBytes + NAMESPACE_BYTES))
-        throw tooLarge(end - start, taskBytes);
-      scan.read(bytes, start, end);
-      if (scan.head.kind === Kind.schedule) this.firstDue();
-      else {
-        if (scan.delay > 0) scan.head.notBefore = Math.min(LAST_MS, clock.now() + scan.delay);
-        if (scan.ttl > 0) scan.head.deadline = Math.min(LAST_MS, clock.now() + scan.ttl);
-      }
-      if (namespace !== undefined) checkInside(namespace, scan);
-      const refusal = publication.guard?.(scan.mailbox, scan.type, scan.requester);
-      if (refusal) throw refusal;
-      if (scan.requester !== '' && publication.reads?.(scan.requester) === false)
-        scan.head.flags |= Flag.shared;
-      let from = start;
-      let to = end;
-      let body = bytes;
-      if (scan.idEnd === scan.idStart) {
-        const id = `${this.idPrefix}-${(this.made++).toString(36)}`;
-        body = withId(bytes, start, end, id);
-        from = 0;
-        to = body.length;
-        const text = Buffer.from(id);
-        hashId(text, 0, text.length, this.key, scan.head.hash);
-        scan.head.hash[0] = scan.head.hash[0]! ^ fnv1aText(scan.mailbox);
-        publication.assigned(index, id);
-      }
-      if (scan.head.kind === Kind.broadcast)
-        return this.broadcast(body, from, to, index, publication, barred);
-      const shard = atlas.isPlain
-        ? atlas.shardOfHash(scan.mailbox, scan.mailboxHash)
-        : this.intoLane(atlas.partitionOf(scan.mailbox, scan.head.hash[1]!));
-      publication.traffic?.note(shard);
-      const full = barred ?? this.full(shard, scan.mailbox);
-      // It may say something else than the one that is known.
-      if (full && scan.head.kind === Kind.schedule) throw full;
-      const duplicates = publication.duplicates?.isChecked(index) ? publication.duplicates : undefined;
-      if (full) {
-        const hash = Uint32Array.from(scan.head.hash);
-        this.behindAppends(shard, () =>
-          this.refuseUnknown(shard, hash, [{ ticket, index }], full, duplicates),
-        );
-        return;
-      }
-      this.add(shard, body, from, to, index, ticket);
-      if (duplicates) {
-        const { checks, writer } = this.pendingOf(shard);
-        checks.push({ ticket, index, entry: writer.count - 1, duplicates });
-      }
+      const limit = context.refusal?.(index) ?? closed;
+      this.read(bytes, start, end, context);
+      if (scan.idEnd > scan.idStart) return this.route(bytes, start, end, index, context, limit);
+      const id = this.assignId();
+      const task = withId(bytes, start, end, id);
+      context.assigned(index, id);
+      this.route(task, 0, task.length, index, context, limit);
     } catch (error) {
-      this.refuse(ticket, index, toHubError(error));
+      this.refusals.refuse(context.ticket, index, toHubError(error));
     }
   }
 
-  /** Finds out when the current task, which repeats, is due for the first time. */
-  private firstDue(): void {
+  /** Reads a task into {@link scan}. Throws if it is invalid, or if the publisher may not publish it. */
+  private read(bytes: Uint8Array, start: number, end: number, context: PublishContext): void {
+    const { scan } = this;
+    const { taskBytes, clock } = this.options;
+    const { namespace = DEFAULT_NAMESPACE } = context;
+    if (end - start > (namespace === DEFAULT_NAMESPACE ? taskBytes : taskBytes + NAMESPACE_BYTES))
+      throw tooLarge(end - start, taskBytes);
+    scan.read(bytes, start, end);
+    if (scan.head.kind === Kind.schedule) scan.head.notBefore = this.firstDueTime();
+    else {
+      if (scan.delay > 0) scan.head.notBefore = Math.min(LAST_MS, clock.now() + scan.delay);
+      if (scan.ttl > 0) scan.head.deadline = Math.min(LAST_MS, clock.now() + scan.ttl);
+    }
+    if (namespace !== DEFAULT_NAMESPACE) checkNamespace(namespace, scan);
+    const refusal = context.guard?.(scan.mailbox, scan.type, scan.requester);
+    if (refusal) throw refusal;
+    if (scan.requester !== '' && context.reads?.(scan.requester) === false) scan.head.flags |= Flag.shared;
+  }
+
+  /** Validates the current task as a schedule, and returns its first due time. */
+  private firstDueTime(): number {
     const { clock, level } = this.options;
-    if (level() < SCHEDULE_VERSION) throw tooEarly();
-    if (++this.schedules > MOST_SCHEDULES) {
-      const message = `a batch has at most ${MOST_SCHEDULES} tasks that repeat; publish this one again`;
+    if (level() < SCHEDULE_VERSION) throw schedulesUnsupported();
+    if (++this.schedules > MAX_SCHEDULES) {
+      const message = `a batch has at most ${MAX_SCHEDULES} repeating tasks; publish this one again`;
       throw limitReached('limits.batchTasks', message, 100);
     }
-    this.scan.head.notBefore = checkRepeat(this.scan.repeat, clock.now(), 'task.repeat');
+    return checkRepeat(this.scan.repeat, clock.now(), 'task.repeat');
   }
 
-  /** Checks the room for tasks in a row to the same mailbox once, because nothing changes within a batch. */
+  /** Generates an id for the current task, and sets its hash. */
+  private assignId(): string {
+    const { head, mailbox } = this.scan;
+    const id = `${this.idPrefix}-${(this.assignedIds++).toString(36)}`;
+    const text = Buffer.from(id);
+    hashId(text, 0, text.length, this.key, head.hash);
+    head.hash[0] = head.hash[0]! ^ fnv1aText(mailbox);
+    return id;
+  }
+
+  /** Appends the current task to its shard. With a `limit`, or without room, only a known task is acknowledged. */
+  private route(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    index: number,
+    context: PublishContext,
+    limit: HubError | undefined,
+  ): void {
+    const { scan } = this;
+    if (scan.head.kind === Kind.broadcast) return this.broadcast(bytes, start, end, index, context, limit);
+    const shard = this.resolveShard();
+    context.traffic?.note(shard);
+    const full = limit ?? this.full(shard, scan.mailbox);
+    // A republished schedule may have changed, so don't acknowledge it as a duplicate.
+    if (full && scan.head.kind === Kind.schedule) throw full;
+    const duplicates = context.duplicates?.isChecked(index) ? context.duplicates : undefined;
+    if (!full)
+      return this.appender.addTask(shard, scan, bytes, start, end, index, context.ticket, duplicates);
+    const hash = Uint32Array.from(scan.head.hash);
+    const items = [{ ack: context.ticket, index }];
+    // An earlier copy of the task may still be in flight.
+    this.appender.afterPending(shard, () =>
+      this.refusals.refuseUnknown(shard, hash, items, full, duplicates),
+    );
+  }
+
+  /** Returns the shard of the current task, and readdresses the task to a partition if its capability is split. */
+  private resolveShard(): number {
+    const { scan } = this;
+    const { atlas } = this.options;
+    if (atlas.isPlain) return atlas.shardOfHash(scan.mailbox, scan.mailboxHash);
+    const { hash } = scan.head;
+    const mailbox = atlas.partitionOf(scan.mailbox, hash[1]!);
+    if (mailbox !== scan.mailbox) {
+      hash[0] = rehashed(hash[0]!, scan.mailbox, mailbox);
+      scan.mailbox = mailbox;
+    }
+    return atlas.shardOf(mailbox);
+  }
+
+  /** Like {@link route}, for every shard that may have recipients. */
+  private broadcast(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    index: number,
+    context: PublishContext,
+    limit: HubError | undefined,
+  ): void {
+    const { scan, appender, refusals } = this;
+    const { fullness, log } = this.options;
+    const shards: number[] = [];
+    let count = 0;
+    for (let shard = 0; shard < log.shards; shard++) {
+      const recipients = fullness.recipients(shard, context.namespace ?? DEFAULT_NAMESPACE);
+      if (recipients > 0 || !fullness.isExact(shard)) shards.push(shard);
+      count += recipients;
+    }
+    const full = shards.reduce((error, shard) => error ?? this.logFull(shard), limit);
+    if (full && shards.length === 0) throw full;
+    if (!full) context.recipients(index, count);
+    const all = new BatchAck(shards.length, ({ refused: [first] }) => {
+      if (first) return context.ticket.refuse(index, first.error);
+      if (full) context.recipients(index, count);
+      context.ticket.done(1);
+    });
+    if (full) {
+      const hash = Uint32Array.from(scan.head.hash);
+      for (const shard of shards)
+        appender.afterPending(shard, () => refusals.refuseUnknownBroadcast(shard, hash, all, full));
+    } else for (const shard of shards) appender.addTask(shard, scan, bytes, start, end, 0, all);
+  }
+
+  /** Checks the capacity once for consecutive tasks to the same mailbox, because it does not change within a batch. */
   private full(shard: number, mailbox: string): HubError | undefined {
     if (mailbox !== this.last.mailbox)
       this.last = { mailbox, full: this.logFull(shard) ?? this.options.fullness.full(shard, mailbox) };
     return this.last.full;
   }
 
-  /** Checks the room in a shard once per batch, so that all tasks of the batch are treated alike. */
+  /** Checks the capacity of a log once per batch, so that all tasks of the batch are treated alike. */
   private logFull(shard: number): HubError | undefined {
-    const { asked } = this;
-    if (asked.has(shard)) return asked.get(shard);
-    const logFull = this.options.fullness.logFull(shard, this.pending[shard]?.waiting ?? 0);
-    asked.set(shard, logFull);
-    return logFull;
-  }
-
-  /** Readdresses the task to this mailbox, which may be the one it names. Returns the shard. */
-  private intoLane(mailbox: string): number {
-    const { scan } = this;
-    const { head } = scan;
-    if (mailbox !== scan.mailbox) {
-      head.hash[0] = rehashed(head.hash[0]!, scan.mailbox, mailbox);
-      scan.mailbox = mailbox;
-    }
-    return this.options.atlas.shardOf(mailbox);
-  }
-
-  private broadcast(
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    index: number,
-    publication: PublishContext,
-    barred: HubError | undefined,
-  ): void {
-    const { fullness, log } = this.options;
-    const shards: number[] = [];
-    let count = 0;
-    for (let shard = 0; shard < log.shards; shard++) {
-      const recipients = fullness.recipients(shard, publication.namespace ?? DEFAULT_NAMESPACE);
-      if (recipients > 0 || !fullness.isExact(shard)) shards.push(shard);
-      count += recipients;
-    }
-    const full = shards.reduce((error, shard) => error ?? this.logFull(shard), barred);
-    if (full && shards.length === 0) throw full;
-    if (!full) publication.recipients(index, count);
-    const all = new BatchAck(shards.length, ({ refused: [first] }) => {
-      if (first) return publication.ticket.refuse(index, first.error);
-      if (full) publication.recipients(index, count);
-      publication.ticket.done(1);
-    });
-    if (full) this.refuseBroadcast(shards, full, all);
-    else for (const shard of shards) this.add(shard, bytes, start, end, 0, all);
-  }
-
-  /** Refuses the current broadcast, unless all of these shards accepted it before. */
-  private refuseBroadcast(shards: readonly number[], error: HubError, ticket: BatchAck): void {
-    const hash = Uint32Array.from(this.scan.head.hash);
-    const answer: Done<readonly boolean[]> = (unasked, known) => {
-      if (known?.[0] === true) ticket.done(1);
-      // It counts once, however many shards refuse it.
-      else if (ticket.refused.length > 0) ticket.refuse(0, error);
-      else this.refuse(ticket, 0, unasked ?? error);
-    };
-    for (const shard of shards)
-      this.behindAppends(shard, () => this.options.fullness.known(shard, hash, answer));
-  }
-
-  private add(
-    shard: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    index: number,
-    ticket: BatchAck,
-  ): void {
-    const { scan } = this;
-    const pending = this.room(shard, end - start);
-    pending.writer.add(scan.mailbox, scan.type, scan.head, bytes, start, end);
-    this.share(shard, pending, index, ticket);
-  }
-
-  /** Returns the pending record of the shard, with room for this many bytes. */
-  private room(shard: number, bytes: number): Pending {
-    const pending = this.pendingOf(shard);
-    if (!pending.writer.fits(bytes)) this.seal(pending);
-    return pending;
-  }
-
-  /** The ticket gets the outcome of the entry that was written last. */
-  private share(shard: number, pending: Pending, index: number, ticket: BatchAck): void {
-    const last = pending.shares.at(-1);
-    if (last?.ticket === ticket) last.indexes.push(index);
-    else pending.shares.push({ ticket, indexes: [index] });
-    this.schedule(shard, pending);
-  }
-
-  private pendingOf(shard: number): Pending {
-    return (this.pending[shard] ??= {
-      writer: new TasksRecordWriter(),
-      shares: [],
-      checks: [],
-      forwards: [],
-      behind: [],
-      sealed: [],
-      waiting: 0,
-      inFlight: undefined,
-      scheduled: false,
-    });
-  }
-
-  private schedule(shard: number, pending: Pending): void {
-    if (pending.inFlight || pending.scheduled) return;
-    pending.scheduled = true;
-    this.options.clock.soon(() => {
-      pending.scheduled = false;
-      this.flush(shard, pending);
-    });
-  }
-
-  private seal(pending: Pending): void {
-    if (pending.writer.count === 0) return;
-    const { random, clock, metrics } = this.options;
-    metrics.appendTasks.observe(pending.writer.count);
-    const tag = random.uint32();
-    const record = pending.writer.finish(tag, clock.now());
-    this.waitingBytes += record.length;
-    pending.waiting += record.length;
-    const { shares, checks, forwards, behind } = pending;
-    pending.sealed.push({ record, tag, shares, checks, forwards, behind });
-    pending.shares = [];
-    pending.checks = [];
-    pending.forwards = [];
-    pending.behind = [];
-  }
-
-  /** `since`: since when the log has not answered. Tasks that came later have waited for it as well. */
-  private flush(shard: number, pending: Pending, since = this.options.clock.now()): void {
-    if (pending.inFlight) return;
-    if (pending.sealed.length === 0) this.seal(pending);
-    const next = pending.sealed.shift();
-    if (!next) return;
-    pending.inFlight = next;
-    this.append(shard, pending, next, `t${this.idPrefix}-${this.appended++}`, since, 0);
-  }
-
-  private append(
-    shard: number,
-    pending: Pending,
-    sealed: Sealed,
-    id: string,
-    since: number,
-    attempt: number,
-  ): void {
-    const { log, clock, random, metrics } = this.options;
-    log.append(
-      shard,
-      { subject: 'tasks', bytes: sealed.record, id, settles: sealed.forwards.length > 0 },
-      (error, sequence) => {
-        if (error) metrics.appendFailures.of(error.code).add();
-        const undecided = error?.code === 'unavailable';
-        // The clock may have been set back.
-        if (undecided && Math.abs(clock.now() - since) < GIVE_UP_MS) {
-          const wait = backoff(attempt + 1, backoffFor(error), random.float());
-          clock.after(wait, () => this.append(shard, pending, sealed, id, since, attempt + 1));
-          return;
-        }
-        pending.inFlight = undefined;
-        this.waitingBytes -= sealed.record.length;
-        pending.waiting -= sealed.record.length;
-        metrics.appendSeconds.observe((clock.now() - since) / 1000);
-        if (!error) metrics.appendBytes.add(sealed.record.length);
-        // A repeated append may have stored the record twice, and the second copy would be all duplicates.
-        if (!error && attempt === 0 && sealed.checks.length > 0)
-          this.reportDuplicates(shard, sequence, sealed);
-        if (error) this.refuseAll(shard, sealed, error);
-        else for (const { ticket, indexes } of sealed.shares) ticket.done(indexes.length);
-        for (const done of sealed.forwards) done(error);
-        for (const act of sealed.behind) act();
-        this.flush(shard, pending, undecided ? since : undefined);
-      },
-    );
-  }
-
-  /** Delays the tickets of the checked tasks in a stored record until the owner has said which ones are duplicates. */
-  private reportDuplicates(shard: number, sequence: number, { tag, checks }: Sealed): void {
-    for (const { ticket } of checks) ticket.expectOneMore();
-    const indexes = checks.map(({ entry }) => entry);
-    this.options.checkDuplicates(shard, { sequence, tag, indexes }, (statuses) => {
-      for (const [at, { ticket, index, duplicates }] of checks.entries()) {
-        const status = statuses[at] ?? DuplicateStatus.unknown;
-        if (status !== DuplicateStatus.unknown)
-          duplicates.report(index, status === DuplicateStatus.duplicate);
-        ticket.done(1);
-      }
-    });
-  }
-
-  /** Refuses the tasks of a record that was not stored. */
-  private refuseAll(shard: number, { record, shares }: Sealed, error: HubError): void {
-    const words: number[] = [];
-    readTasks(record, new Entry(), new TextCache(2), {
-      begin() {},
-      entry({ a, b, c, d, kind }, _index, source) {
-        if (source >= 0) return;
-        // What is known of a schedule may be another one.
-        if (kind === Kind.schedule) words.push(0, 0, 0, 0);
-        else words.push(a, b, c, d);
-      },
-    });
-    const items = shares.flatMap(({ ticket, indexes }) => indexes.map((index) => ({ ticket, index })));
-    this.refuseUnknown(shard, Uint32Array.from(words), items, error);
-  }
-
-  /** Refuses tasks, except those that were accepted before. These are only published again because the ack was lost. */
-  private refuseUnknown(
-    shard: number,
-    hashes: Uint32Array,
-    items: readonly Item[],
-    error: HubError,
-    duplicates?: DuplicateReports,
-  ): void {
-    if (items.length === 0) return;
-    this.options.fullness.known(shard, hashes, (unasked, known) => {
-      for (const [at, { ticket, index }] of items.entries()) {
-        if (known?.[at] === true) {
-          duplicates?.report(index, true);
-          ticket.done(1);
-        } else this.refuse(ticket, index, unasked ?? error);
-      }
-    });
-  }
-
-  /** Calls `act` when the log has answered all appends to the shard that are on their way. */
-  private behindAppends(shard: number, act: () => void): void {
-    const pending = this.pending[shard];
-    const last = pending?.writer.count ? pending : (pending?.sealed.at(-1) ?? pending?.inFlight);
-    if (last) last.behind.push(act);
-    else act();
-  }
-
-  private refuse(ticket: BatchAck, index: number, error: HubError): void {
-    const { metrics } = this.options;
-    metrics.refused.of(error.code).add();
-    if (error.limit !== undefined) metrics.limits.of(error.limit).add();
-    ticket.refuse(index, error);
+    const { fullLogs } = this;
+    if (fullLogs.has(shard)) return fullLogs.get(shard);
+    const error = this.options.fullness.logFull(shard, this.appender.waitingBytesOf(shard));
+    fullLogs.set(shard, error);
+    return error;
   }
 }
 
-/** Checks that a task names nobody outside its namespace. Nothing after this would notice. */
-function checkInside(namespace: string, { mailbox, requester }: TaskScan): void {
+/** Checks that all names in a task are in its namespace. No later step would notice a violation. */
+function checkNamespace(namespace: string, { mailbox, requester }: TaskScan): void {
   if (isIn(namespace, mailbox) && (requester === '' || isIn(namespace, requester))) return;
-  throw new HubError('internal', 'the task names somebody of another namespace');
+  throw new HubError('internal', 'the task names an agent of another namespace');
 }
 
 /** Older brokers of the cluster would deliver a schedule like any task. */
-function tooEarly(): HubError {
+function schedulesUnsupported(): HubError {
   const message =
     'task.repeat: some brokers of the cluster have an earlier version, which can not repeat tasks; update them first';
   return new HubError('precondition', message, { field: 'task.repeat' });

@@ -4,7 +4,7 @@ import { TakeoverBarrier } from '../../../src/broker/remote/takeover-barrier.ts'
 import { Transitions } from '../../../src/broker/owner/transitions.ts';
 import { RemoteGateway } from '../../../src/broker/remote/remote-gateway.ts';
 import { FencedAppends } from '../../../src/broker/owner/fenced-appends.ts';
-import { Ingress } from '../../../src/broker/ingress/ingress.ts';
+import { TaskAppender } from '../../../src/broker/ingress/appender.ts';
 import type { Journal } from '../../../src/broker/owner/journal.ts';
 import { PendingLeases } from '../../../src/broker/owner/pending-leases.ts';
 import { OutboxWriter } from '../../../src/broker/owner/outbox-writer.ts';
@@ -37,11 +37,12 @@ import { replace, together } from './planted.ts';
 import { ReplicatedLogEnd } from './replicated-log.ts';
 
 type Claims = Map<string, { readonly id: string; readonly claims: ReadonlyMap<number, Epoch> }>;
+type SealedRecord = { waiters: { batches: { ack: BatchAck; indexes: number[] }[] } };
 
-/** A planted bug of brokers that share a log. */
+/** A planted bug for the cluster simulation. */
 export interface ClusterBug {
   readonly plant: () => Remove;
-  /** A seed that finds the bug, and a plan that makes it likely to show. */
+  /** A seed that detects the bug, and a plan that makes it likely to show. */
   readonly hint: number;
   readonly plan?: Partial<ClusterPlan>;
 }
@@ -63,12 +64,12 @@ function only(
   };
 }
 
-/** Makes owners cut their logs as soon as they can. */
+/** Makes owners truncate their logs as early as possible. */
 const BUSY_UPKEEP = { wasteBytes: 256, checkpointBytes: 512, upkeepMs: 100 };
 
 const LOST_TAILS = only({ 'lost tail': 1 }, { ...BUSY_UPKEEP, troubleMs: 4000, faultMs: 1500 });
 
-/** The bugs, by what is wrong. */
+/** The bugs, by description. */
 export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
   'appends are not fenced': {
     plant: () =>
@@ -95,7 +96,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     hint: 8,
     plan: only({ pause: 3, isolation: 1, partition: 1 }, { logMs: 20, wasteBytes: 256, upkeepMs: 100 }),
   },
-  'a new owner delivers before edges have said what they hold': {
+  'a new owner delivers before gateways have reported their leases': {
     plant: () =>
       replace(TakeoverBarrier, 'raise', (_, __, [, , , passed]: [unknown, unknown, unknown, () => void]) =>
         passed(),
@@ -114,7 +115,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       },
     ),
   },
-  'a shard is handed over without its youngest leases': {
+  'a shard is handed over without its newest leases': {
     plant: () =>
       replace(PendingLeases, 'take', (_, original, [until, most, visit]: unknown[]) =>
         original(until, most, until === Infinity ? () => {} : visit),
@@ -143,11 +144,11 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     plant: () => replace(RelayedLeases, 'with', () => []),
     hint: 5,
   },
-  'leases that an owner gave to its own sessions are forgotten when it is replaced': {
+  'leases of local sessions are forgotten when their owner is replaced': {
     plant: () => replace(RelayClient, 'hold', () => undefined),
     hint: 2,
   },
-  'an incarnation that was replaced is accepted, and the one that counts does not object': {
+  'a replaced incarnation is accepted, and the current one is not reintroduced': {
     plant: () =>
       together(
         replace(
@@ -170,22 +171,22 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       { troubleMs: 6000, faultMs: 100, latencyMs: 20, steering: 'stay' },
     ),
   },
-  'a task is known by its sequence alone, and the log has lost its tail': {
+  'a task is identified without its tag after the log has lost its tail': {
     plant: () => replace(ShardState, 'find', (self: ShardState, _, [order]: [number]) => self.at(order)),
     hint: 1,
     plan: LOST_TAILS,
   },
-  'results are numbered from where a log ends that has lost its tail': {
+  'outbox numbers continue from a log that has lost its tail': {
     plant: () => replace(OutboxWriter, 'next', (_, original, [destination]) => original(destination, 0)),
     hint: 30,
     plan: LOST_TAILS,
   },
-  'the log is cut before what that relies on is flushed': {
+  'the log is truncated before the records that replace it are flushed': {
     plant: () => replace(ReplicatedLogEnd, 'flushedMs', () => 0),
     hint: 1,
     plan: LOST_TAILS,
   },
-  'the lowest claim counts': {
+  'the claim with the lowest epoch wins': {
     plant: () =>
       replace(
         FailureDetector,
@@ -208,7 +209,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     hint: 3,
     plan: only({ partition: 1, pause: 1 }),
   },
-  'a gap in what comes over a link is not noticed': {
+  'a gap in the frames of a link is not detected': {
     plant: () =>
       replace(
         Channel,
@@ -235,26 +236,19 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     },
     hint: 1,
   },
-  'the ack comes before that of the log': {
+  'a publish is acknowledged before the log has stored it': {
     plant: () =>
       replace(
-        Ingress,
+        TaskAppender,
         'append',
         (
           _,
           original,
-          [shard, pending, sealed, id, since, attempt]: [
-            unknown,
-            unknown,
-            { shares: { ticket: BatchAck; indexes: number[] }[] },
-            unknown,
-            unknown,
-            number,
-          ],
+          [queue, record, id, since, attempt]: [unknown, SealedRecord, string, number, number],
         ) => {
-          const { shares } = sealed;
-          if (attempt === 0) for (const { ticket, indexes } of shares) ticket.done(indexes.length);
-          original(shard, pending, { ...sealed, shares: [] }, id, since, attempt);
+          const { waiters } = record;
+          if (attempt === 0) for (const { ack, indexes } of waiters.batches) ack.done(indexes.length);
+          original(queue, { ...record, waiters: { ...waiters, batches: [] } }, id, since, attempt);
         },
       ),
     hint: 16,
@@ -277,16 +271,16 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
       }),
     hint: 16,
   },
-  'the log is cut past a live task': {
+  'the log is truncated past a live task': {
     plant: () => replace(RetainedRecords, 'oldest', () => NONE),
     hint: 2,
   },
-  'the log is cut past a result that was not forwarded': {
+  'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
     hint: 1,
     plan: only({}, { ...BUSY_UPKEEP, troubleMs: 3000, logLoss: 0.1, busMs: 20, logMs: 20, compareEvery: 1 }),
   },
-  'a former leader is believed': {
+  'a stale read from a former leader is accepted': {
     plant: () =>
       replace(
         MetadataCache,
@@ -304,7 +298,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     hint: 1,
     plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { troubleMs: 3000 }),
   },
-  'a broker goes on with the placement rules of before': {
+  'a broker keeps outdated placement rules': {
     plant: () =>
       replace(
         LayoutFollower,
@@ -315,16 +309,16 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     hint: 5,
     plan: only({ rules: 1 }, { troubleMs: 3000 }),
   },
-  'tasks stay where former placement rules have put them': {
+  'tasks are not migrated when the placement rules change': {
     plant: () => replace(Migrator, 'review', () => undefined),
     hint: 1,
     plan: only({ rules: 1 }),
   },
-  'a task that repeats begins a run while the last one has not ended': {
+  'a schedule starts a run while the previous one is live': {
     plant: () => replace(Schedules, 'isLive', () => false),
     hint: 22,
   },
-  'what comes twice over a link is taken twice': {
+  'a duplicate frame on a link is processed twice': {
     plant: () =>
       replace(
         Channel,
@@ -354,7 +348,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
     hint: 1,
     plan: { checksDuplicates: true },
   },
-  'who has slept delivers by what it knew before': {
+  'an owner that was suspended delivers from its stale state': {
     plant: () => replace(OwnershipCheck, 'confirmed', () => true),
     hint: 1,
     plan: only({ pause: 1 }),

@@ -1,0 +1,246 @@
+import type { OutboxMessage } from '../../core/shard/outbox.ts';
+import type { StoredEntries } from '../../core/shard/recent-duplicates.ts';
+import { DuplicateStatus } from '../../core/shard/recent-duplicates.ts';
+import type { Log } from '../../log/log.ts';
+import { backoffFor } from '../../log/log.ts';
+import type { Metrics } from '../../obs/metrics.ts';
+import { backoff } from '../../std/backoff.ts';
+import type { Clock, Random } from '../../std/clock.ts';
+import type { HubError } from '../../std/errors.ts';
+import type { TaskScan } from '../../wire/native/task-scan.ts';
+import { TasksRecordWriter } from '../../wire/records/tasks-record.ts';
+import type { BatchAck, BatchItem, DuplicateReports } from './batch-ack.ts';
+import type { ImportedEntry } from './import-export.ts';
+import type { Refusals } from './refusals.ts';
+
+/** How long an append is retried while the log is unavailable, in milliseconds. */
+const RETRY_TIMEOUT_MS = 15_000;
+
+/** Options of {@link TaskAppender}. */
+export interface TaskAppenderOptions {
+  readonly log: Log;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly metrics: Metrics;
+  /** Asks the owner which entries are duplicates. `done` is called once, with an empty list if there is no response. */
+  readonly checkDuplicates: (
+    shard: number,
+    entries: StoredEntries,
+    done: (statuses: readonly DuplicateStatus[]) => void,
+  ) => void;
+}
+
+/** The callers that wait for the outcome of one record. */
+interface Waiters {
+  /** The tasks of the record in order, grouped by batch. */
+  readonly batches: { readonly ack: BatchAck; readonly indexes: number[] }[];
+  /** The tasks whose publishers want to know whether they are duplicates. `entry` is the index in the record. */
+  readonly checks: (BatchItem & { readonly entry: number; readonly duplicates: DuplicateReports })[];
+  readonly forwards: ((error: HubError | undefined) => void)[];
+  /** See {@link TaskAppender.afterPending}. */
+  readonly followers: (() => void)[];
+}
+
+interface SealedRecord {
+  readonly bytes: Buffer;
+  readonly tag: number;
+  readonly waiters: Waiters;
+}
+
+/** The unacknowledged records of one shard. */
+interface ShardQueue {
+  readonly shard: number;
+  /** The open record, and its waiters. */
+  readonly writer: TasksRecordWriter;
+  waiters: Waiters;
+  readonly sealed: SealedRecord[];
+  inFlight: SealedRecord | undefined;
+  /** The size of the sealed records, including the one in flight. */
+  bytes: number;
+  scheduled: boolean;
+}
+
+/**
+ * Batches entries into `tasks` records, and appends them to the logs of their shards. While one record of a shard is in
+ * flight, everything else for that shard goes into the next one. So records grow under load, and an idle broker appends
+ * at once. An entry is acknowledged only after the log has acknowledged its record.
+ */
+export class TaskAppender {
+  /** Bytes of sealed records that the logs have not acknowledged. */
+  waitingBytes = 0;
+  private readonly options: TaskAppenderOptions;
+  private readonly refusals: Refusals;
+  private readonly idPrefix: string;
+  private readonly queues: (ShardQueue | undefined)[] = [];
+  private appendCount = 0;
+
+  /** `idPrefix` makes the ids of appends unique among brokers. */
+  constructor(options: TaskAppenderOptions, refusals: Refusals, idPrefix: string) {
+    this.options = options;
+    this.refusals = refusals;
+    this.idPrefix = idPrefix;
+  }
+
+  /** The part of {@link waitingBytes} that is for this shard. */
+  waitingBytesOf(shard: number): number {
+    return this.queues[shard]?.bytes ?? 0;
+  }
+
+  /** Adds the task in `bytes[start, end)`, which `scan` has read. Its outcome goes to item `index` of `ack`. */
+  addTask(
+    shard: number,
+    scan: TaskScan,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    index: number,
+    ack: BatchAck,
+    duplicates?: DuplicateReports,
+  ): void {
+    const queue = this.reserve(shard, end - start);
+    queue.writer.add(scan.mailbox, scan.type, scan.head, bytes, start, end);
+    if (duplicates) queue.waiters.checks.push({ ack, index, entry: queue.writer.count - 1, duplicates });
+    this.track(queue, index, ack);
+  }
+
+  /** Adds an entry from another cluster. Its outcome goes to item `index` of `ack`. */
+  addImported(shard: number, imported: ImportedEntry, index: number, ack: BatchAck): void {
+    const queue = this.reserve(shard, imported.entry.length);
+    queue.writer.put(imported);
+    this.track(queue, index, ack);
+  }
+
+  /** Adds messages with consecutive numbers from the outbox of the shard `source`. */
+  addForwarded(
+    shard: number,
+    source: number,
+    messages: readonly OutboxMessage[],
+    done: (error: HubError | undefined) => void,
+  ): void {
+    const bytes = messages.reduce((sum, { entry }) => sum + entry.length, 0);
+    const queue = this.reserve(shard, bytes);
+    queue.writer.forward(source, messages[0]!.number, messages);
+    queue.waiters.forwards.push(done);
+    this.schedule(queue);
+  }
+
+  /** Calls `callback` when the log has stored or refused everything that was added for the shard so far. */
+  afterPending(shard: number, callback: () => void): void {
+    const queue = this.queues[shard];
+    const last = queue?.writer.count ? queue : (queue?.sealed.at(-1) ?? queue?.inFlight);
+    if (last) last.waiters.followers.push(callback);
+    else callback();
+  }
+
+  /** Returns the queue of the shard, with room for this many bytes in its open record. */
+  private reserve(shard: number, bytes: number): ShardQueue {
+    const queue = (this.queues[shard] ??= {
+      shard,
+      writer: new TasksRecordWriter(),
+      waiters: noWaiters(),
+      sealed: [],
+      inFlight: undefined,
+      bytes: 0,
+      scheduled: false,
+    });
+    if (!queue.writer.fits(bytes)) this.seal(queue);
+    return queue;
+  }
+
+  /** Registers the batch item of the entry that was written last. */
+  private track(queue: ShardQueue, index: number, ack: BatchAck): void {
+    const { batches } = queue.waiters;
+    const last = batches.at(-1);
+    if (last?.ack === ack) last.indexes.push(index);
+    else batches.push({ ack, indexes: [index] });
+    this.schedule(queue);
+  }
+
+  private schedule(queue: ShardQueue): void {
+    if (queue.inFlight || queue.scheduled) return;
+    queue.scheduled = true;
+    this.options.clock.soon(() => {
+      queue.scheduled = false;
+      this.flush(queue);
+    });
+  }
+
+  private seal(queue: ShardQueue): void {
+    if (queue.writer.count === 0) return;
+    const { random, clock, metrics } = this.options;
+    metrics.appendTasks.observe(queue.writer.count);
+    const tag = random.uint32();
+    const bytes = queue.writer.finish(tag, clock.now());
+    this.waitingBytes += bytes.length;
+    queue.bytes += bytes.length;
+    queue.sealed.push({ bytes, tag, waiters: queue.waiters });
+    queue.waiters = noWaiters();
+  }
+
+  /** `since` starts the retry timeout. Records that queued behind a timed-out one have already waited since then. */
+  private flush(queue: ShardQueue, since = this.options.clock.now()): void {
+    if (queue.inFlight) return;
+    if (queue.sealed.length === 0) this.seal(queue);
+    const record = queue.sealed.shift();
+    if (!record) return;
+    queue.inFlight = record;
+    this.append(queue, record, `t${this.idPrefix}-${this.appendCount++}`, since, 0);
+  }
+
+  private append(queue: ShardQueue, record: SealedRecord, id: string, since: number, attempt: number): void {
+    const { log, clock, random, metrics } = this.options;
+    const { bytes, waiters } = record;
+    const settles = waiters.forwards.length > 0;
+    log.append(queue.shard, { subject: 'tasks', bytes, id, settles }, (error, sequence) => {
+      if (error) metrics.appendFailures.of(error.code).add();
+      const isUnavailable = error?.code === 'unavailable';
+      // The clock may have been set back.
+      if (isUnavailable && Math.abs(clock.now() - since) < RETRY_TIMEOUT_MS) {
+        const delayMs = backoff(attempt + 1, backoffFor(error), random.float());
+        clock.after(delayMs, () => this.append(queue, record, id, since, attempt + 1));
+        return;
+      }
+      queue.inFlight = undefined;
+      this.waitingBytes -= bytes.length;
+      queue.bytes -= bytes.length;
+      metrics.appendSeconds.observe((clock.now() - since) / 1000);
+      if (!error) metrics.appendBytes.add(bytes.length);
+      // A retried append may have stored the record twice, and the second copy would be all duplicates.
+      if (!error && attempt === 0) this.reportDuplicates(queue.shard, sequence, record);
+      this.notify(queue.shard, record, error);
+      this.flush(queue, isUnavailable ? since : undefined);
+    });
+  }
+
+  /** Delays the acknowledgement of the checked tasks in a stored record until the owner has reported their status. */
+  private reportDuplicates(
+    shard: number,
+    sequence: number,
+    { tag, waiters: { checks } }: SealedRecord,
+  ): void {
+    if (checks.length === 0) return;
+    for (const { ack } of checks) ack.expectOneMore();
+    const indexes = checks.map(({ entry }) => entry);
+    this.options.checkDuplicates(shard, { sequence, tag, indexes }, (statuses) => {
+      for (const [at, { ack, index, duplicates }] of checks.entries()) {
+        const status = statuses[at] ?? DuplicateStatus.unknown;
+        if (status !== DuplicateStatus.unknown)
+          duplicates.report(index, status === DuplicateStatus.duplicate);
+        ack.done(1);
+      }
+    });
+  }
+
+  private notify(shard: number, { bytes, waiters }: SealedRecord, error: HubError | undefined): void {
+    if (error) {
+      const items = waiters.batches.flatMap(({ ack, indexes }) => indexes.map((index) => ({ ack, index })));
+      this.refusals.refuseRecord(shard, bytes, items, error);
+    } else for (const { ack, indexes } of waiters.batches) ack.done(indexes.length);
+    for (const done of waiters.forwards) done(error);
+    for (const follower of waiters.followers) follower();
+  }
+}
+
+function noWaiters(): Waiters {
+  return { batches: [], checks: [], forwards: [], followers: [] };
+}
