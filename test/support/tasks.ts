@@ -2,7 +2,7 @@ import { idKey } from '../../src/std/hash/id-hash.ts';
 import { Kind } from '../../src/core/shard/task-table.ts';
 import { ByteWriter } from '../../src/wire/codec/bytes.ts';
 import { Ranges } from '../../src/wire/native/client-frame.ts';
-import { encodeEntry } from '../../src/wire/records/entry.ts';
+import { encodeEntry, sessionWords } from '../../src/wire/records/entry.ts';
 import { TaskScan } from '../../src/wire/native/task-scan.ts';
 import { type TaskFields, writeTask } from '../../src/wire/native/task.ts';
 import { TasksRecordWriter } from '../../src/wire/records/tasks-record.ts';
@@ -34,7 +34,7 @@ export function taskFields(fields: Partial<TaskFields>): TaskFields {
   };
 }
 
-/** The same task, serialized. */
+/** The task of {@link taskFields}, serialized. */
 export function taskBytes(fields: Partial<TaskFields> = {}): Buffer {
   const writer = new ByteWriter(256);
   writeTask(writer, taskFields(fields));
@@ -54,22 +54,35 @@ export function taskRecord(accepted: number, ...tasks: readonly Uint8Array[]): B
   return recordIn(undefined, accepted, tasks);
 }
 
-/** The same for one task, in a part of its split mailbox. */
+/** A tasks record with one task in a partition of its capability. */
 export function partRecord(part: string, accepted: number, task: Uint8Array): Buffer {
   return recordIn(part, accepted, [task]);
 }
 
-function recordIn(mailbox: string | undefined, accepted: number, tasks: readonly Uint8Array[]): Buffer {
+/** A tasks record with one task that `session` has published, and that has these additional flags. */
+export function sessionRecord(session: string, flags: number, accepted: number, task: Uint8Array): Buffer {
+  return recordIn(undefined, accepted, [task], session, flags);
+}
+
+function recordIn(
+  mailbox: string | undefined,
+  accepted: number,
+  tasks: readonly Uint8Array[],
+  session = '',
+  flags = 0,
+): Buffer {
+  const { high, low } = sessionWords(session);
   const writer = new TasksRecordWriter();
   const scan = new TaskScan(idKey(''), new TextCache(64), true);
   for (const task of tasks) {
     scan.read(task, 0, task.length);
-    writer.add(mailbox ?? scan.mailbox, scan.type, scan.head, task, 0, task.length);
+    const head = { ...scan.head, originHigh: high, originLow: low, flags: scan.head.flags | flags };
+    writer.add(mailbox ?? scan.mailbox, scan.type, head, task, 0, task.length);
   }
   return writer.finish(TAG, accepted);
 }
 
-/** A record with one result for `mailbox`: parcel `number` of shard 1. */
+/** A record with one result for `mailbox`: outbox message `number` of shard 1. */
 export function resultRecord(accepted: number, mailbox: string, number: number): Buffer {
   const writer = new TasksRecordWriter();
   const head = {

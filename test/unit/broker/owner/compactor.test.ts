@@ -3,8 +3,8 @@ import { checkpointBytes } from '../../../../src/broker/owner/checkpoint.ts';
 import type { CompactionPolicy } from '../../../../src/broker/owner/compactor.ts';
 import { EAGER, MaintenanceFixture, NEVER } from '../../../support/maintenance-fixture.ts';
 
-describe('the log', () => {
-  test('is not cut as long as no checkpoint repeats what the cut would forget', () => {
+describe('compaction', () => {
+  test('the log is not truncated before a checkpoint is written', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish({ id: 'a' });
     shard.cancel('a');
@@ -12,7 +12,7 @@ describe('the log', () => {
     expect(shard.first).toBe(1);
   });
 
-  test('has a large checkpoint in parts, for which nobody waits long, and what it says is known at the next owner', () => {
+  test('a large checkpoint is written in small parts, from which the next owner restores the known ids', () => {
     const shard = new MaintenanceFixture({ ...EAGER, partBytes: 200 });
     const ids = Array.from({ length: 50 }, (_, number) => `${number}`);
     shard.publish(...ids.map((id) => ({ id })));
@@ -29,7 +29,7 @@ describe('the log', () => {
     expect([...shard.tasks.keys()]).toEqual(['new']);
   });
 
-  test('is cut below the oldest task that lives, and moves on when that ends', () => {
+  test('the log is truncated below the oldest live task, and further when that task ends', () => {
     const shard = new MaintenanceFixture({ ...EAGER, wasteBytes: Infinity });
     shard.publish({ id: 'a' });
     shard.publish({ id: 'b' });
@@ -43,7 +43,7 @@ describe('the log', () => {
     expect(shard.first).toBeGreaterThan(record);
   });
 
-  test('is not cut above a result that was not forwarded', () => {
+  test('the log is not truncated past a result that has not been forwarded', () => {
     const shard = new MaintenanceFixture({ ...EAGER, wasteBytes: Infinity });
     shard.publish({ id: 'a', requester: 'asker' });
     shard.cancel('a');
@@ -57,7 +57,7 @@ describe('the log', () => {
     expect([shard.first > record, outbox.size]).toEqual([true, 0]);
   });
 
-  test('does not grow for one old task: it is copied forward, and is the same for who reads the rest', () => {
+  test('old entries are copied forward with their state, so that they do not pin the log', () => {
     const shard = new MaintenanceFixture(EAGER);
     shard.publish({ id: 'old', type: 'ocr', priority: 5 }, { id: 'dead', type: 'ocr' });
     shard.kill('dead');
@@ -75,7 +75,7 @@ describe('the log', () => {
     expect(state.deaths.get(shard.tasks.get('dead')!)?.error).toBe('too late');
   });
 
-  test('becomes short also when nothing more comes: what held it has ended, and a checkpoint alone makes room', () => {
+  test('an idle log is truncated when a checkpoint alone frees enough', () => {
     const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 1000 });
     shard.publish({ id: 'a', payload: 'x'.repeat(5000) });
     shard.cancel('a');
@@ -83,7 +83,7 @@ describe('the log', () => {
     expect(shard.first).toBeGreaterThan(2);
   });
 
-  test('becomes short also when a checkpoint frees little: it lets the old tasks behind it be copied', () => {
+  test('a checkpoint that frees little is written if it lets old tasks be copied forward', () => {
     const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 2000 });
     shard.publish({ id: 'gone' });
     shard.publish({ id: 'old' });
@@ -97,7 +97,7 @@ describe('the log', () => {
     expect([...shard.tasks.keys()]).toEqual(['old']);
   });
 
-  test('is short again after tasks have come and gone while it was copied', () => {
+  test('the log becomes short although tasks arrive and end during the copies', () => {
     const shard = new MaintenanceFixture({
       checkpointBytes: 2000,
       checkpointShare: 0,
@@ -118,7 +118,7 @@ describe('the log', () => {
     expect(shard.log.extent(0).last).toBe(last);
   });
 
-  test('of a shard at rest is not written on: old tasks are copied once', () => {
+  test('an idle shard copies its old tasks once, and then stops writing', () => {
     const shard = new MaintenanceFixture({ checkpointBytes: 200, checkpointShare: 0, wasteBytes: 200 });
     for (let number = 0; number < 20; number++) {
       shard.publish({ id: `${number}`, payload: 'x'.repeat(500) });
@@ -131,7 +131,23 @@ describe('the log', () => {
     expect([shard.log.extent(0).last, shard.tasks.size]).toEqual([last, 20]);
   });
 
-  test('is not left full of checkpoints when all that is old has been copied, though the log was filling up', () => {
+  test('compaction does not copy entries again when all garbage is the overhead of their last copies', () => {
+    const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 200 });
+    // The error of a dead letter is part of every copy, but does not count as live bytes.
+    for (const id of ['a', 'b']) {
+      shard.publish({ id });
+      shard.kill(id, 'x'.repeat(900));
+    }
+    const { last: beforeCopies } = shard.log.extent(0);
+    shard.turns(30);
+    const { first, last, bytes } = shard.log.extent(0);
+    expect(first).toBeGreaterThan(beforeCopies);
+    expect(bytes).toBeGreaterThan(5 * shard.owner.state.bytes);
+    shard.turns(30);
+    expect(shard.log.extent(0).last).toBe(last);
+  });
+
+  test('checkpoints do not pile up while old tasks are copied, even in urgent mode', () => {
     for (const makesRoom of [false, true]) {
       const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 1000, copyBytes: 500 });
       for (let number = 0; number < 30; number++) {
@@ -148,7 +164,7 @@ describe('the log', () => {
     }
   });
 
-  test('that was cut does not forget ids: what comes again is still no new task', () => {
+  test('a republished task is still a duplicate after truncation and a restart', () => {
     const shard = new MaintenanceFixture(EAGER);
     shard.publish({ id: 'a' });
     shard.cancel('a');
@@ -163,8 +179,8 @@ describe('the log', () => {
   });
 });
 
-describe('a log that wants ten seconds between its truncations', () => {
-  /** The seconds in which a shard was truncated that has a task in each of thirty. */
+describe('a log with truncateEveryMs of ten seconds', () => {
+  /** Publishes and cancels a task every second for 30 seconds. Returns the seconds in which the log was truncated. */
   function truncations(
     thrift: Partial<CompactionPolicy>,
     prepare?: (shard: MaintenanceFixture) => void,
@@ -187,24 +203,24 @@ describe('a log that wants ten seconds between its truncations', () => {
   const filled = (taken: number) => (shard: MaintenanceFixture) =>
     jest.spyOn(shard.log, 'fill').mockReturnValue({ taken, limit: 100 });
 
-  test('gets them', () => {
+  test('the log is truncated once every ten seconds', () => {
     expect(truncations({})).toEqual([1, 11, 21]);
     expect(truncations({}, filled(24))).toEqual([1, 11, 21]);
   });
 
-  test('gets them at other times for other shards', () => {
+  test('different shards are truncated at different times', () => {
     expect(truncations({}, undefined, 1)).toEqual([1, 6, 16, 26]);
   });
 
-  test('does not get them if it grows fast', () => {
+  test('a log that grows fast is truncated more often', () => {
     expect(truncations({ restBytes: 3000 }).length).toBeGreaterThanOrEqual(10);
   });
 
-  test('does not get them if a quarter of its store is taken', () => {
+  test('a log that uses a quarter of its capacity is truncated at every step', () => {
     expect(truncations({}, filled(25))).toHaveLength(29);
   });
 
-  test('does not grow for a backlog that is worked off slowly', () => {
+  test('a backlog that is worked off slowly does not make the log grow', () => {
     const shard = new MaintenanceFixture({ checkpointBytes: 2000, checkpointShare: 0, wasteBytes: 2000 });
     Object.assign(shard.log, { truncateEveryMs: 10_000 });
     for (let number = 0; number < 60; number++) shard.publish({ id: `old ${number}` });
@@ -216,7 +232,7 @@ describe('a log that wants ten seconds between its truncations', () => {
     expect(shard.log.extent(0).bytes).toBeLessThan(30 * 10_000);
   });
 
-  test('becomes short when nothing more comes, and does not wait between its rounds of copies', () => {
+  test('rounds of copies do not wait for the next truncation period', () => {
     const shard = new MaintenanceFixture({ checkpointBytes: Infinity, wasteBytes: 2000 });
     Object.assign(shard.log, { truncateEveryMs: 10_000 });
     for (let number = 0; number < 20; number++) {

@@ -27,10 +27,11 @@ import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { HeldLog, operations, postings } from '../../../support/held-log.ts';
 import { SeededRandom } from '../../../support/random.ts';
-import { partRecord, resultRecord, taskBytes, taskRecord } from '../../../support/tasks.ts';
+import { partRecord, resultRecord, sessionRecord, taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 const NOW = 5000;
 const SHARDS = 2;
+const SESSION = '00000000000000a1';
 
 class Desk {
   readonly clock = new VirtualClock();
@@ -102,11 +103,16 @@ class Desk {
     return this.apply(partRecord(part, 1000, taskBytes({ id: 'a', type: 'ocr', to, requester: 'asker' })));
   }
 
+  /** A task from `asker` that `session` has published. */
+  taskFrom(session: string, flags: number): number {
+    return this.apply(sessionRecord(session, flags, 1000, taskBytes({ id: 'a', requester: 'asker' })));
+  }
+
   result(): number {
     return this.apply(resultRecord(1000, 'reply:asker', 1));
   }
 
-  /** Applies what the owner has written. */
+  /** Applies an owner record. */
   replay(record: Uint8Array): void {
     this.applier.apply(++this.sequence, 'owner', record);
   }
@@ -117,7 +123,7 @@ class Desk {
     return [...this.state.tasks.slots()].at(-1)!;
   }
 
-  /** The records that were written since. */
+  /** Stores and returns the records that were written since the last call. */
   written(): Uint8Array[] {
     const before = this.log.appends.length;
     this.clock.run(() => {
@@ -137,15 +143,15 @@ class Desk {
   }
 }
 
-/** The results that these records post, and where to. */
+/** The results in the outbox messages of these records. */
 function posted(records: readonly Uint8Array[]): { posting: OutboxMessageFields; result: Result }[] {
   return records
     .flatMap(postings)
     .map((posting) => ({ posting, result: fromBinary(ResultSchema, entryBody(posting.entry, 0)) }));
 }
 
-describe('a task that comes back for ever', () => {
-  test('is given up before a lease of a new delivery is called like one of a former one', () => {
+describe('delivery numbers', () => {
+  test('a task is dead-lettered before its delivery number overflows', () => {
     const desk = new Desk();
     const slot = desk.task({ requester: 'asker' });
     desk.state.tasks.deliveries[slot] = 0xfffe;
@@ -161,7 +167,7 @@ describe('a task that comes back for ever', () => {
     });
   });
 
-  test('does so also if it is a result, which nobody takes', () => {
+  test('a result is deleted before its delivery number overflows', () => {
     const desk = new Desk();
     const slot = desk.result();
     desk.state.tasks.deliveries[slot] = 0xffff;
@@ -170,8 +176,8 @@ describe('a task that comes back for ever', () => {
   });
 });
 
-describe('a task that was completed', () => {
-  test('ends, and its requester gets the result, in one record', () => {
+describe('completion', () => {
+  test('a completion and its result are written in one record', () => {
     const desk = new Desk();
     const slot = desk.task({ requester: 'asker', contextId: 'talk' });
     const payload = {
@@ -202,7 +208,7 @@ describe('a task that was completed', () => {
     expect(Buffer.from(result.payload).toString()).toBe('done');
   });
 
-  test('leaves its result in its place if it says so, or fails if that is too large for one record', () => {
+  test('a keep_result task stores its result, or fails if the result is too large for one record', () => {
     const succeed = (length: number): { said: string[]; result: Result | undefined } => {
       const desk = new Desk();
       const slot = desk.task({ requester: 'asker', keepResult: true });
@@ -226,7 +232,7 @@ describe('a task that was completed', () => {
     expect(result?.payload.length).toBe(6_000_000);
   });
 
-  test('has results whose names differ by where they go: placement rules may bring them together later on', () => {
+  test('results for different shards have different ids, because migration may bring them together', () => {
     const desk = new Desk();
     const atlas = ShardMap.plain(SHARDS);
     const asking = (shard: number): string =>
@@ -248,19 +254,19 @@ describe('a task that was completed', () => {
     expect(one).not.toBe(other);
   });
 
-  test('says where it was sent, not the part of it that others have made before this broker heard of it', () => {
+  test('a result names the capability, not the partition, even before this broker knows of the split', () => {
     const desk = new Desk();
     desk.endings.succeed(desk.taskIn('type:ocr~1', 'type:ocr'), 'worker', undefined, NOW);
     expect(posted(desk.written())[0]?.result.to).toBe('type:ocr');
   });
 
-  test('ends silently if nobody asked for a result', () => {
+  test('a task without a requester ends without a result', () => {
     const desk = new Desk();
     desk.endings.succeed(desk.task(), 'worker', undefined, NOW);
     expect(desk.said()).toEqual(['finish']);
   });
 
-  test('has a result whose number follows the last one, also those on their way', () => {
+  test('outbox numbers continue from the last one, including uncommitted messages', () => {
     const desk = new Desk();
     const known = (NOW + 5000) * 1000;
     desk.state.outbox.forwarded(0, known);
@@ -274,7 +280,7 @@ describe('a task that was completed', () => {
     ]);
   });
 
-  test('has a result whose number no other owner has given out, though the log may have forgotten that', () => {
+  test('outbox numbers restart from the clock after a pause, so that no other owner has used them', () => {
     const desk = new Desk();
     const numberAt = (id: string, now: number): number => {
       desk.endings.cancel(desk.task({ id, requester: 'asker' }), 'why', now);
@@ -282,15 +288,32 @@ describe('a task that was completed', () => {
     };
     expect(numberAt('a', NOW)).toBe(NOW * 1000 + 1);
     expect(numberAt('b', NOW + 900)).toBe(NOW * 1000 + 2);
-    // It may have slept since, and another one been the owner.
+    // The process may have been suspended while another one owned the shard.
     expect(numberAt('c', NOW + 1900)).toBe((NOW + 1900) * 1000 + 1);
-    // And the clock may be set back.
+    // The clock is set back.
     expect(numberAt('d', NOW)).toBe((NOW + 1900) * 1000 + 2);
   });
 });
 
-describe('a delivery that failed', () => {
-  test('is tried again after a pause that grows, or that the worker has asked for', () => {
+describe.each([
+  ['the reply queue of the publishing session', 0, `asker#${SESSION}`],
+  ['any session of the requester, because the publishing one reads no results', Flag.shared, 'asker'],
+])('the recipient of a result is %s', (_, flags, recipient) => {
+  test('the result of a leased task is addressed to that recipient', () => {
+    const desk = new Desk();
+    desk.endings.succeed(desk.taskFrom(SESSION, flags), 'worker', undefined, NOW);
+    expect(posted(desk.written()).map(({ posting }) => posting.mailbox)).toEqual([`reply:${recipient}`]);
+  });
+
+  test('the pending reply of a task that only listeners received has that recipient', () => {
+    const desk = new Desk();
+    desk.endings.delivered(desk.taskFrom(SESSION, flags), NOW);
+    expect(desk.endings.awaited('a')?.requester).toBe(recipient);
+  });
+});
+
+describe('failed attempts', () => {
+  test('a failed task is retried after an exponential back-off, or after the delay that its worker requested', () => {
     const desk = new Desk();
     const slot = desk.task({ maxAttempts: 9 });
     const release = (attempts: number, asked: number): string => {
@@ -306,7 +329,7 @@ describe('a delivery that failed', () => {
     expect(desk.decisions.decided[slot]).toBe(PendingTransition.returning);
   });
 
-  test('of the last attempt makes it a dead letter, and tells its requester, in one record', () => {
+  test('the last failed attempt writes the dead letter and the result in one record', () => {
     const desk = new Desk();
     const slot = desk.task({ requester: 'asker' });
     desk.state.tasks.attempts[slot] = 1;
@@ -324,7 +347,7 @@ describe('a delivery that failed', () => {
     ]);
   });
 
-  test('leaves what its worker has sent with the error in the dead letter, if that is text', () => {
+  test('the payload of a failure is stored in the dead letter if it is text', () => {
     const deadLetter = (payload: Buffer, type = ''): string | undefined => {
       const desk = new Desk();
       const bytes = Buffer.concat([payload, Buffer.from(type)]);
@@ -344,7 +367,7 @@ describe('a delivery that failed', () => {
     expect(deadLetter(Buffer.alloc(0))).toBe('it broke');
   });
 
-  test("of a broadcast's copy is not tried again, and makes no dead letter", () => {
+  test('a failed copy of a broadcast is neither retried nor dead-lettered', () => {
     const desk = new Desk();
     const slot = desk.task({ maxAttempts: 9, requester: 'asker' });
     desk.state.tasks.flags[slot] = desk.state.tasks.flags[slot]! | Flag.once;
@@ -355,7 +378,7 @@ describe('a delivery that failed', () => {
   test.each([
     [0, 100],
     [77, 77],
-  ])('of a result is always tried again, when its reader has asked for that: %d', (asked, pause) => {
+  ])('a failed result is always retried, after the requested delay (%d) or the default', (asked, pause) => {
     const desk = new Desk();
     const slot = desk.result();
     desk.state.tasks.attempts[slot] = 200;
@@ -363,7 +386,7 @@ describe('a delivery that failed', () => {
     expect(operations(desk.written()[0]!)[0]).toContain(` ${NOW + pause}`);
   });
 
-  test('counts the delivery whose record is on its way', () => {
+  test('a requeue counts a delivery whose lease is not committed yet', () => {
     const desk = new Desk();
     const slot = desk.task();
     desk.decisions.decided[slot] = PendingTransition.leasing;
@@ -372,8 +395,8 @@ describe('a delivery that failed', () => {
   });
 });
 
-describe('a task whose time has passed', () => {
-  test('is a dead letter, and its requester learns that it was never tried', () => {
+describe('expiry', () => {
+  test('an expired task is dead-lettered, and its result shows no attempts', () => {
     const desk = new Desk();
     desk.endings.deadLetter(desk.task({ requester: 'asker' }), 'deadline', 'too late', NOW);
     const [{ result }] = posted(desk.written()) as [ReturnType<typeof posted>[0]];
@@ -381,7 +404,7 @@ describe('a task whose time has passed', () => {
     expect(desk.metrics.taskTypes.of('ocr').expired.value).toBe(1);
   });
 
-  test('says why its last attempt has failed', () => {
+  test('the error of an expired task includes its last failure', () => {
     const desk = new Desk();
     const slot = desk.task({ requester: 'asker' });
     desk.endings.retry(slot, 'the model was busy', 0, NOW);
@@ -393,15 +416,15 @@ describe('a task whose time has passed', () => {
     ]);
   });
 
-  test('if it is a result, is gone without a word', () => {
+  test('an expired result is deleted without a notification', () => {
     const desk = new Desk();
     desk.endings.deadLetter(desk.result(), 'retention', '', NOW);
     expect(desk.said()).toEqual(['finish']);
   });
 });
 
-describe('a task that was written to listeners only', () => {
-  test('is done; who asked for it is remembered until the last result has come', () => {
+describe('tasks that only listeners received', () => {
+  test('a task that only listeners received is finished, and its reply stays pending until the final result', () => {
     const desk = new Desk();
     desk.endings.delivered(desk.task({ requester: 'asker' }), NOW);
     const awaited = { mailbox: 'planner', type: 'ocr', requester: 'asker' };
@@ -414,15 +437,15 @@ describe('a task that was written to listeners only', () => {
     expect(desk.said()).toEqual(['expect finish post resolved post']);
   });
 
-  test('is simply done if nobody wants its result', () => {
+  test('a task without a requester leaves no pending reply', () => {
     const desk = new Desk();
     desk.endings.delivered(desk.task(), NOW);
     expect([desk.endings.awaited('a'), desk.said()]).toEqual([undefined, ['finish']]);
   });
 });
 
-describe('a task whose worker was lost', () => {
-  /** Loses the worker of a task that has this history. Returns what happens to it, and its marks. */
+describe('lost workers', () => {
+  /** Loses the worker of a task with this history. Returns the task's resulting flags and attempts. */
   function lose(maxAttempts: number, attempts: number, flags: number, counts: boolean): string {
     const desk = new Desk();
     const slot = desk.task({ maxAttempts });
@@ -438,7 +461,7 @@ describe('a task whose worker was lost', () => {
     return `${marks} after ${tasks.attempts[slot]}`;
   }
 
-  test('is a suspect when that has happened twice, or when only one attempt is left', () => {
+  test('a task becomes a suspect after two lost workers, or when only one attempt is left', () => {
     expect(lose(5, 0, 0, true)).toBe('lost after 1');
     expect(lose(5, 1, Flag.lost, true)).toBe('suspect after 2');
     expect(lose(5, 3, 0, true)).toBe('suspect after 4');
@@ -446,7 +469,7 @@ describe('a task whose worker was lost', () => {
     expect(lose(5, 4, Flag.lost | Flag.suspect, true)).toBe('dead');
   });
 
-  test('has lost no attempt if another task is to blame, but must not be tried more often than it allows', () => {
+  test('a task loses no attempt if another task is the culprit, but max_attempts 1 still prevents redelivery', () => {
     expect(lose(5, 0, 0, false)).toBe('lost after 0');
     expect(lose(5, 0, Flag.lost, false)).toBe('suspect after 0');
     expect(lose(5, 4, Flag.lost, false)).toBe('suspect after 4');
