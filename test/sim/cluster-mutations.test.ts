@@ -1,4 +1,4 @@
-/** Proves the proof: every bug planted here must be found by the simulation of clusters, within so many seeds. */
+/** Mutation tests: the cluster simulation must detect every planted bug within a limited number of seeds. */
 import { describe, expect, test } from '@jest/globals';
 import type { ClusterBug } from '../support/sim/cluster-bugs.ts';
 import { CLUSTER_BUGS } from '../support/sim/cluster-bugs.ts';
@@ -9,7 +9,7 @@ import { Broken } from '../support/sim/ledger.ts';
 const SEEDS = 100;
 const TIMEOUT_MS = 600_000;
 
-/** The first seed that finds something wrong; the one that has found it before is tried first. */
+/** The first seed that detects the bug. The bug's `hint` is tried first. */
 function firstFound({ hint, plan = {} }: ClusterBug): number | undefined {
   const others = Array.from({ length: SEEDS }, (_, index) => index + 1).filter((seed) => seed !== hint);
   return [hint, ...others].find((seed) => {
@@ -17,7 +17,7 @@ function firstFound({ hint, plan = {} }: ClusterBug): number | undefined {
       new ClusterWorld(seed, { plan }).run();
       return false;
     } catch (error) {
-      // Other errors are faults of the planted code, which may be outdated.
+      // Other errors come from the planted code itself, which may be outdated.
       if (error instanceof Broken) return true;
       throw error;
     }
@@ -26,7 +26,7 @@ function firstFound({ hint, plan = {} }: ClusterBug): number | undefined {
 
 const run = process.env['SEED'] === undefined ? test : test.skip;
 
-describe('the simulation of clusters finds that', () => {
+describe('the cluster simulation detects the planted bug:', () => {
   run.each(Object.entries(CLUSTER_BUGS))(
     '%s',
     (_, bug) => {
@@ -38,7 +38,7 @@ describe('the simulation of clusters finds that', () => {
         remove();
       }
       expect(found).toBeDefined();
-      // Without the bug the same seed must pass: else it has found something else.
+      // Without the bug the same seed must pass, or it has detected something else.
       new ClusterWorld(found!, { plan: bug.plan ?? {} }).run();
     },
     TIMEOUT_MS,

@@ -1,7 +1,7 @@
 /**
- * Proves the proof: every bug planted here must be found by the simulation, within so many seeds.
+ * Mutation tests: the simulation must detect every planted bug within a limited number of seeds.
  *
- * A bug is planted by replacing a method of a class for as long as the worlds run; nothing in `src` knows of it.
+ * A bug is planted by replacing a method of a class while the simulation runs. `src` has no hooks for it.
  */
 import { describe, expect, test } from '@jest/globals';
 import { Replayer } from '../../src/broker/owner/replay.ts';
@@ -49,7 +49,7 @@ const TIMEOUT_MS = 300_000;
 
 type Method = (...args: never[]) => unknown;
 
-/** What is read or changed of the insides of a class. */
+/** The private members that planted bugs read or change. */
 interface Insides {
   incarnation: number;
   issued: number[];
@@ -58,7 +58,7 @@ interface Insides {
 }
 
 const BUGS: Record<string, () => () => void> = {
-  'the ack comes before the flush': () => {
+  'a publish is acknowledged before the log is flushed': () => {
     const { recover } = FileLog;
     FileLog.recover = (options, done) => {
       recover({ ...options, sync: 'none' }, (error, log) => {
@@ -75,15 +75,16 @@ const BUGS: Record<string, () => () => void> = {
       durable();
       original(() => {});
     }),
-  'done is not logged': () => replace(OwnerRecordWriter, 'finish', () => undefined),
+  'the end of a task is not logged': () => replace(OwnerRecordWriter, 'finish', () => undefined),
   'leases are not released when their session dies': () => replace(Owner, 'sessionGone', () => undefined),
   'a stale incarnation is accepted': () =>
     replace(Session, 'connect', (self: Insides, original, args) => {
       original(...args);
       self.incarnation = -1;
     }),
-  'the log is cut past a result that was not forwarded': () => replace(Outbox, 'oldest', () => Infinity),
-  'the log is cut past a live task': () => replace(RetainedRecords, 'oldest', () => NONE),
+  'the log is truncated past a result that was not forwarded': () =>
+    replace(Outbox, 'oldest', () => Infinity),
+  'the log is truncated past a live task': () => replace(RetainedRecords, 'oldest', () => NONE),
   'a duplicate is not dropped in the log': () => replace(Owner, 'duplicate', () => undefined),
   'a lease that has ended can be completed again': () =>
     replace(
@@ -95,7 +96,7 @@ const BUGS: Record<string, () => () => void> = {
         return slot;
       },
     ),
-  'a result is posted in another record than its decision': () =>
+  'a result is written in another record than the end of its task': () =>
     replace(OutboxWriter, 'answer', (self: Insides, original, args) => {
       const { journal } = self.options;
       journal.after(() => {
@@ -113,7 +114,7 @@ const BUGS: Record<string, () => () => void> = {
           journal.touch();
         });
       original(...args);
-      // The method of the class is behind it.
+      // Uncovers the method of the prototype.
       Reflect.deleteProperty(record, 'copy');
     }),
   'the ring of known ids is not in the checkpoint': () =>
@@ -124,7 +125,7 @@ const BUGS: Record<string, () => () => void> = {
     replace(ShardState, 'release', (_, original, [slot, deliveries, , counts]: unknown[]) =>
       original(slot, deliveries, 0, counts),
     ),
-  'a delay is not waited for': () =>
+  'a delay is ignored': () =>
     replace(TaskScan, 'read', (self: TaskScan, original, args) => {
       original(...args);
       self.delay = Math.min(self.delay, 1);
@@ -139,7 +140,7 @@ const BUGS: Record<string, () => () => void> = {
       original(slot, ...rest);
       if (rest[2] === true) self.tasks.attempts[slot]!++;
     }),
-  'attempts are never used up': () =>
+  'attempts are never exhausted': () =>
     replace(
       Transitions,
       'deadLetter',
@@ -148,13 +149,13 @@ const BUGS: Record<string, () => () => void> = {
         else original(...args);
       },
     ),
-  'a number of the outbox is used again': () =>
+  'an outbox number is reused': () =>
     replace(OutboxWriter, 'next', (self: Insides, original, [destination, now]: [number, number]) => {
       const before = self.options.state.outbox.issued(destination);
       if (self.issued[destination] !== undefined || before === 0) return original(destination, now);
       return (self.issued[destination] = before);
     }),
-  'a parcel counts as forwarded before it is': () =>
+  'an outbox message is marked as forwarded before it is stored': () =>
     replace(OutboxRelay, 'pump', (self: { options: { forward: Method } }, original, args) => {
       const { forward } = self.options;
       const hasty = (...[destination, source, parcels, done]: unknown[]): void => {
@@ -165,11 +166,11 @@ const BUGS: Record<string, () => () => void> = {
       original(...args);
       Object.assign(self, { options: { ...self.options, forward } });
     }),
-  'what is copied forward loses its attempts': () =>
+  'a task that is copied forward loses its attempts': () =>
     replace(OwnerRecordWriter, 'copy', (_, original, [task, entry]: [CopiedTask, Uint8Array]) =>
       original({ ...task, attempts: 0 }, entry),
     ),
-  'a publish is refused, and kept': () => {
+  'a refused publish is stored': () => {
     let appends = 0;
     const lying = replace(
       TappedLog,
@@ -180,7 +181,7 @@ const BUGS: Record<string, () => () => void> = {
         original(shard, append, lies ? lie : done);
       },
     );
-    // Else the owner would be asked, and tell the truth.
+    // Otherwise the owner would report the tasks as known.
     const unasked = replace(
       DuplicateCheck,
       'ask',
@@ -205,8 +206,8 @@ const BUGS: Record<string, () => () => void> = {
         });
       },
     ),
-  'credit is not looked at': () => replace(Consumer, 'window', () => 1000),
-  'a holder is not told of a cancellation': () => replace(LeaseTable, 'abort', () => undefined),
+  'credit is ignored': () => replace(Consumer, 'window', () => 1000),
+  'a holder is not notified of a cancellation': () => replace(LeaseTable, 'abort', () => undefined),
   'the second task of a mailbox goes first': () =>
     replace(
       ReadyQueues,
@@ -217,7 +218,7 @@ const BUGS: Record<string, () => () => void> = {
         return next !== NONE && self.has(next) ? next : slot;
       },
     ),
-  'a list of leases counts for those that were given after it was asked for': () =>
+  'a list of leases also counts for deliveries made after it was requested': () =>
     replace(Owner, 'reconcile', (_, original, [sink, leases]: [unknown, unknown]) =>
       original(sink, leases, Infinity),
     ),
@@ -225,52 +226,52 @@ const BUGS: Record<string, () => () => void> = {
     replace(OwnerRecordWriter, 'fanout', (_, original, [mailboxes, ...rest]: [string[], ...unknown[]]) =>
       original(mailboxes.slice(1), ...rest),
     ),
-  'dead letters are revived as they died': () =>
+  'redriven dead letters keep their attempts': () =>
     replace(StateMachine, 'revive', (self: Insides, original, [order, tag, hint]: number[]) => {
       const slot = self.state.find(order!, tag!, hint);
       const attempts = slot === NONE ? 0 : self.state.tasks.attempts[slot]!;
       original(order, tag, hint);
       if (slot !== NONE) self.state.tasks.attempts[slot] = attempts;
     }),
-  'a broadcast that nobody has fanned out is forgotten after a restart': () =>
+  'a pending broadcast is dropped after a restart': () =>
     replace(
       Broadcasts,
       'waited',
       (self: { readonly options: { readonly endings: Transitions } }, _, [slot]: [number]) =>
         self.options.endings.finishSilently(slot, Outcome.delivered, 0),
     ),
-  'how tasks ended is forgotten when the log is cut': () =>
+  'the outcomes of tasks are lost in a truncation': () =>
     replace(Dedup, 'importRing', (_, original, [ring]: [Uint8Array]) =>
       original(Uint8Array.from(ring).fill(0, (ring.length / 17) * 16)),
     ),
-  'the log is cut past what lived when the checkpoint was made': () =>
+  'the log is truncated past tasks that were live at the checkpoint': () =>
     replace(ShardState, 'floor', (self: ShardState) => self.sequence + 1),
-  'what came before a checkpoint is judged as if it came behind it': () =>
+  'records after the start of a checkpoint are not deduplicated against it': () =>
     replace(Replayer, 'checkpointIn', (_, original, args) => {
       const checkpoint = original(...args) as Checkpoint | undefined;
       return checkpoint && { ...checkpoint, sequence: Infinity };
     }),
   'leases are never written': () => replace(Journal, 'lease', () => undefined),
-  'who comes back late has a new delivery, according to the log': () =>
+  'a late resume is logged as a new delivery': () =>
     replace(StateMachine, 'lease', (_, original, args) => original(...args.slice(0, 4), false)),
-  'who comes back late gets what it has handed back': () =>
+  'a late resume reclaims a task that its session had released': () =>
     replace(ShardState, 'release', (self: ShardState, original, args: [number, ...unknown[]]) => {
       original(...args);
       self.tasks.flags[args[0]]! |= Flag.lost;
     }),
 };
 
-/** Bugs that only show when tasks kill their workers. */
+/** Bugs that only show when tasks crash their workers. */
 const POISON: typeof BUGS = {
-  'a worker gets all suspects at a time': () => replace(PoisonDetector, 'accepts', () => true),
-  'innocent tasks are blamed, too': () => replace(PoisonDetector, 'end', () => undefined),
+  'a worker gets all suspects at once': () => replace(PoisonDetector, 'accepts', () => true),
+  'the culprit of a crash is never identified': () => replace(PoisonDetector, 'end', () => undefined),
   'suspects are forgotten': () =>
     replace(Transitions, 'requeue', (_, original, args) => original(...args.slice(0, 4), 0)),
 };
 
-/** Bugs that only show when tasks repeat. */
+/** Bugs that only show with schedules. */
 const SCHEDULES: typeof BUGS = {
-  'a run is in another record than the next time': () =>
+  'a run is written in another record than the next due time': () =>
     replace(OutboxWriter, 'send', (self: Insides, original, args) => {
       const { journal } = self.options;
       journal.after(() => {
@@ -278,7 +279,7 @@ const SCHEDULES: typeof BUGS = {
         journal.touch();
       });
     }),
-  'after a restart it repeats as before it was changed': () =>
+  'a replay restores a replaced schedule': () =>
     replace(StateMachine, 'isOutdated', (self: { readonly applied: object }, original, args) => {
       const isReplay = self.applied.constructor === Object;
       return !isReplay && original(...args);
@@ -292,14 +293,16 @@ const THROTTLES: typeof BUGS = {
     replace(Throttling, 'aborted', () => undefined),
   'an aborted handler keeps its slot in the throttle after it has returned': () =>
     replace(Throttling, 'settled', () => undefined),
-  'an aborted handler that never returns keeps its slot in the throttle for ever': () =>
+  'an aborted handler that never returns keeps its slot in the throttle forever': () =>
     replace(Throttling, 'aborted', (self: { stopping: Map<string, { grace: Timer }> }, original, args) => {
       original(...args);
       for (const { grace } of self.stopping.values()) grace.cancel();
     }),
 };
 
-/** The first broken promise that a seed finds. Other errors are faults of the planted code, which may be outdated. */
+/**
+ * The first invariant violation that a seed detects. Other errors come from the planted code, which may be outdated.
+ */
 function firstFound(Life: new (seed: number) => { run(): void }): Broken | undefined {
   for (let seed = 1; seed <= SEEDS; seed++) {
     try {
@@ -314,7 +317,7 @@ function firstFound(Life: new (seed: number) => { run(): void }): Broken | undef
 
 const run = process.env['SEED'] === undefined ? test : test.skip;
 
-describe('the simulation finds that', () => {
+describe('the simulation detects the planted bug:', () => {
   const planted = [
     ...Object.entries(BUGS).map(([name, plant]) => [name, plant, World] as const),
     ...Object.entries(POISON).map(([name, plant]) => [name, plant, PoisonWorld] as const),

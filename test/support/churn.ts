@@ -2,25 +2,25 @@ import type { Assignable, Assignment } from '../../src/core/placement/assignment
 import { assign, UNASSIGNED } from '../../src/core/placement/assignment.ts';
 import { SeededRandom } from './random.ts';
 
-/** What a change of the brokers did to the shards. */
+/** The effect of a membership change on the shards. */
 export interface Step {
   /** Shards that got another owner. */
   readonly moved: number;
-  /** The fewest that had to move: those whose broker can't keep them, and those needed to make the numbers even. */
+  /** The minimum that had to move: shards whose broker can't keep them, and those needed for an even distribution. */
   readonly least: number;
-  /** The difference between the most and the fewest shards of a broker. */
+  /** The difference between the highest and the lowest number of shards per broker. */
   readonly uneven: number;
   /** The most shards that one broker got at once. */
   readonly got: number;
 }
 
-/** One way for brokers to come and go. */
+/** A scenario of membership changes. */
 export interface Churn {
   readonly name: string;
   readonly steps: readonly Step[];
 }
 
-/** Assigns shards to brokers that join, drain, die and are replaced, as the proposer of a cluster does. */
+/** Assigns shards to brokers that join, drain, die and are replaced, as the coordinator of a cluster does. */
 class Deal {
   readonly steps: Step[] = [];
   private readonly shards: number;
@@ -51,7 +51,7 @@ class Deal {
     );
   }
 
-  /** Forgets the steps so far, which only set the scene. */
+  /** Discards the steps so far, which were only set-up. */
   begin(): void {
     this.steps.length = 0;
   }
@@ -83,7 +83,7 @@ class Deal {
 const named = (from: number, to: number): string[] =>
   Array.from({ length: to - from }, (_, index) => `broker-${String(from + index).padStart(3, '0')}`);
 
-/** Everything that may happen to a cluster with so many brokers and shards; the same on every call. */
+/** The deterministic churn scenarios for a cluster of this size. */
 export function churns(brokers: number, shards: number): readonly Churn[] {
   const ways: Record<string, (deal: Deal) => void> = {
     'grows from one broker, one at a time': (deal) => {

@@ -18,7 +18,7 @@ export const SHARDS = 2;
 const KEY = idKey('history');
 const MAILBOXES = ['planner', 'coder', 'type:ocr'];
 const SESSIONS = ['00000000000000a1', '00000000000000b2'];
-/** Of tasks that come back: none, or those that their workers were lost with, once and twice. */
+/** The flags of requeued tasks: none, or those for one and for two lost workers. */
 const MARKS = [0, Flag.lost, Flag.lost | Flag.suspect];
 const OUTCOMES = [1, 2, 3, 4, 5];
 
@@ -28,18 +28,18 @@ interface Stored {
   readonly bytes: Uint8Array;
 }
 
-/** A state, and the applier that makes it from a shard's log. */
+/** A state, and the replayer that builds it from a shard's log. */
 interface Read {
   readonly state: ShardState;
   readonly applier: Replayer;
 }
 
 /**
- * A shard's log with a random past. Edges and other shards append to it. Its owners follow one another; each makes
- * random decisions that are allowed, copies tasks, writes checkpoints and cuts the log.
+ * A shard's log with a random history. Gateways and other shards append to it. Its owners succeed one another; each
+ * makes random valid transitions, copies tasks forward, writes checkpoints and truncates the log.
  */
 export class History {
-  /** The records that have not been cut off. */
+  /** The records that have not been truncated. */
   retained: Stored[] = [];
   /** Has applied every record since the beginning. */
   readonly witness: Read;
@@ -64,7 +64,7 @@ export class History {
     this.takeOver();
   }
 
-  /** Lets one random thing happen. */
+  /** Performs one random step. */
   step(): void {
     const { random } = this;
     this.now += random.below(1000);
@@ -75,7 +75,7 @@ export class History {
     else this.takeOver();
   }
 
-  /** The state that follows from the records that are left. */
+  /** Replays the retained records into a new state. */
   replay(): ShardState {
     return this.read().state;
   }
@@ -111,7 +111,7 @@ export class History {
     this.append('tasks', writer.finish(random.uint32(), this.now));
   }
 
-  /** Adds a parcel of another shard; now and then its last one again. */
+  /** Adds an outbox message from another shard, sometimes a duplicate of its last one. */
   private forward(writer: TasksRecordWriter): void {
     const source = this.random.below(SHARDS);
     const again = this.parcels[source]! > 0 && this.random.chance(0.3);
@@ -141,7 +141,7 @@ export class History {
     };
   }
 
-  /** Appends a record of the owner. At random it begins with a part of a checkpoint or with copies, as prologues do. */
+  /** Appends an owner record, which at random begins with a prologue: a checkpoint part or copies. */
   private decisions(): void {
     const { random } = this;
     const { state } = this.owner;
@@ -224,16 +224,14 @@ export class History {
     for (const { order, tag } of this.duplicates.splice(0)) record.drop(order, tag, NONE);
   }
 
-  /** Cuts the log where the state allows it, after one more record of the owner. */
+  /** Truncates the log as far as the state allows, after one more owner record. */
   private cut(): void {
     const cut = this.owner.state.truncationPoint();
     this.decisions();
     this.retained = this.retained.filter(({ sequence }) => sequence >= cut);
   }
 
-  /**
-   * A new owner reads what is left of the log, and goes on. The former one may still append a record, which is void.
-   */
+  /** A new owner replays the retained log and continues. The former owner may still append a record, which is void. */
   private takeOver(): void {
     const { revision, counter } = this.epoch;
     this.duplicates = [];

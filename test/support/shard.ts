@@ -15,7 +15,7 @@ export interface Sketch {
   readonly length?: number;
 }
 
-/** Puts tasks into a state, as if they came from the records of a log. */
+/** Puts tasks into a state, as if they came from log records. */
 export class Feeder {
   readonly state: ShardState;
   private sequence = 0;

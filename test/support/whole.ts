@@ -2,7 +2,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { Admin, Broker } from '../../src/client/index.ts';
 import { TaskState } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 
-/** Why a cluster is not whole yet: shards without their assigned owner, records not applied, tasks not settled. */
+/** Why a cluster has not converged yet: shards without their assigned owner, unapplied records, unsettled tasks. */
 export async function unwhole(hub: Hub): Promise<string[]> {
   const why: string[] = [];
   const { shards } = await hub.call(Admin.method.listShards, {});

@@ -40,31 +40,31 @@ export interface Temper {
   readonly actMs: number;
   /** The longest time that it works on a task, in milliseconds. */
   readonly workMs: number;
-  /** Probabilities of how it ends a task. They add up to less than 1; all other tasks are completed. */
+  /** The probabilities of its verdicts. They add up to less than 1; all other tasks are completed. */
   readonly fails: number;
   readonly rejects: number;
   readonly releases: number;
-  /** The probability that it does not end a task until the world calms down. */
+  /** The probability that it holds a task until the faults have stopped. */
   readonly stalls: number;
-  /** The most bytes of padding in its answers. Default: 0. */
+  /** The maximum padding of its results, in bytes. Default: 0. */
   readonly answerBytes?: number;
   /** Whether it asks which of its tasks are duplicates. Default: false. */
   readonly checksDuplicates?: boolean;
 }
 
-/** The world, as a client sees it. */
+/** The simulation, as a client sees it. */
 export interface Surroundings {
   readonly clock: Clock;
   readonly random: SeededRandom;
   readonly ledger: Ledger;
-  /** There are no more faults. */
+  /** Whether the faults have stopped. */
   readonly calm: boolean;
-  /** Owners learn at once what clients say. */
+  /** Whether owners receive the frames of clients without a relay in between. */
   readonly immediate: boolean;
   dial(client: SimClient): SimConnection | undefined;
   /** A new task, or one that was published before. */
   compose(): Composed;
-  /** A task to ask about. */
+  /** A task to look up or cancel. */
   pick(): Story | undefined;
   /** Publishes by a unary call. */
   publish(tasks: readonly Composed[]): void;
@@ -91,19 +91,19 @@ interface Held {
 const publications = new PublishWriter();
 const settlements = new SettleWriter();
 const REDIAL_MS = 30;
-/** How many heartbeats without an answer the client sends before it takes the connection for lost. */
+/** How many unanswered heartbeats make the client treat the connection as lost. */
 const MISSED = 3;
-/** The most grace periods that it sleeps. */
+/** The longest absence of a client, in grace periods. */
 const ASLEEP = 4;
 
 /**
- * A client that does what the protocol allows, at random. It keeps what is not acknowledged, and says it again on every
- * new connection. It lists what it holds, and works, fails, stalls and disconnects.
+ * A client that does what the protocol allows, at random. It resends everything unacknowledged on each new connection
+ * and reports its leases. It completes, fails and stalls tasks, and disconnects.
  */
 export class SimClient implements ClientEnd {
   readonly name: string;
   readonly held = new Map<string, Job>();
-  /** Where it was told to connect to; '': anywhere. */
+  /** The address that it was redirected to; '' means any. */
   address = '';
   private readonly temper: Temper;
   private readonly world: Surroundings;
@@ -120,14 +120,14 @@ export class SimClient implements ClientEnd {
   private incarnation = 0;
   private parts: Batch[] = [];
   private speaking = false;
-  /** Whether to wait for the welcome before repeating what is not acknowledged. */
+  /** Whether to wait for the welcome before resending unacknowledged batches. */
   private repeatLater = false;
   private numbers = 0;
   private beats = 0;
   private dead = false;
   private heartbeatMs = 0;
   private graceMs = 0;
-  /** Settlements of the current turn, which are not sent yet. */
+  /** Settlements of the current tick, which are not sent yet. */
   private open: Settling[] = [];
   private beatTimer: Timer | undefined;
   private dialTimer: Timer | undefined;
@@ -147,7 +147,7 @@ export class SimClient implements ClientEnd {
     this.actLater();
   }
 
-  /** Whether it is connected, has nothing to do, and everything that it has said is acknowledged; or dead. */
+  /** Whether it is dead, or is connected and idle with nothing unacknowledged. */
   get quiet(): boolean {
     if (this.dead) return true;
     const open =
@@ -155,7 +155,7 @@ export class SimClient implements ClientEnd {
     return this.welcomed && open === 0 && this.parts.length === 0;
   }
 
-  /** What is not acknowledged, for error messages. */
+  /** A summary of its unacknowledged state, for error messages. */
   get waiting(): string {
     const { publishes, settles, cancels, open, parts, welcomed } = this;
     return JSON.stringify({
@@ -176,7 +176,7 @@ export class SimClient implements ClientEnd {
     return this.session;
   }
 
-  /** It dies, and never comes back. The broker learns of it after `brokerAfterMs`, or never if that is undefined. */
+  /** Kills the client for good. The broker notices after `brokerAfterMs`, or never if that is undefined. */
   die(brokerAfterMs?: number): void {
     this.dead = true;
     this.connection?.break(0, brokerAfterMs);
@@ -202,7 +202,7 @@ export class SimClient implements ClientEnd {
     for (const [lease, job] of this.held) if (!job.timer) this.work(lease, job);
   }
 
-  // ── Its connection ───────────────────────────────────────────────────────────────────────────
+  // Connection
 
   private dial(): void {
     if (this.dead) return;
@@ -257,7 +257,7 @@ export class SimClient implements ClientEnd {
     this.dialTimer = clock.after(random.float() * REDIAL_MS, () => this.dial());
   }
 
-  /** Repeats what is not acknowledged. */
+  /** Resends all unacknowledged batches. */
   private repeat(): void {
     this.repeatLater = false;
     for (const batches of [this.settles, this.publishes, this.cancels]) {
@@ -291,7 +291,7 @@ export class SimClient implements ClientEnd {
     });
   }
 
-  // ── What the broker says ─────────────────────────────────────────────────────────────────────
+  // Incoming frames
 
   receive(events: readonly Event[]): void {
     if (this.dead) return;
@@ -323,7 +323,7 @@ export class SimClient implements ClientEnd {
       frame.heartbeat.hash !== this.hash()
     ) {
       const names = [...this.held.keys()].map(leaseName).join(' ');
-      throw new Broken(`${this.name} holds ${names}, and the broker says ${frame.heartbeat.inFlight}`);
+      throw new Broken(`${this.name} holds ${names}, but the broker counts ${frame.heartbeat.inFlight}`);
     }
     if (frame.goAway) this.goAway(frame.goAway);
   }
@@ -345,7 +345,7 @@ export class SimClient implements ClientEnd {
 
   private goAway({ draining, address }: GoAway): void {
     this.address = address;
-    // A client that stays goes on with what it has, until the broker stops and closes the connection.
+    // A client that stays continues its tasks until the broker stops and closes the connection.
     if (!draining) this.closed();
     else if (address !== '' && this.world.random.chance(0.7)) this.closed();
   }
@@ -409,7 +409,7 @@ export class SimClient implements ClientEnd {
     } else if (this.world.calm || !this.world.random.chance(this.temper.stalls)) this.work(lease, job);
   }
 
-  // ── What it does with its tasks ──────────────────────────────────────────────────────────────
+  // Working on tasks
 
   protected work(lease: string, job: Job): void {
     const { clock, random, calm } = this.world;
@@ -474,7 +474,7 @@ export class SimClient implements ClientEnd {
     this.say(part, saying);
   }
 
-  // ── What it does by itself ───────────────────────────────────────────────────────────────────
+  // Random actions
 
   private actLater(): void {
     const { clock, random } = this.world;
@@ -567,7 +567,7 @@ export class SimClient implements ClientEnd {
     this.attach(subscription);
   }
 
-  /** Is away for so long that the broker may give it up, and goes on with its tasks. */
+  /** Disconnects for so long that the session may expire, and keeps working on its tasks. */
   private sleep(): void {
     this.hangUp(false);
     this.dialTimer = this.world.clock.after(this.world.random.float() * ASLEEP * this.graceMs, () =>

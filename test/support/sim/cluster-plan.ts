@@ -28,23 +28,23 @@ export const FAULTS = [
 /** One of {@link FAULTS}. */
 export type Fault = (typeof FAULTS)[number];
 
-/** How many ids a shard remembers: the real number, which no simulation reaches, or so few that it soon forgets. */
+/** The capacity of the deduplication window: the default, which no simulation fills, or so small that it evicts. */
 export const MANY_IDS = 65_536;
 const FEW_IDS = 128;
 
-/** What a seed decides about a cluster in advance. */
+/** The parameters of a cluster simulation, drawn from its seed. */
 export interface ClusterPlan {
   readonly shards: number;
   readonly brokers: number;
   readonly clients: number;
-  /** How long there are faults, in milliseconds. */
+  /** How long faults are injected, in milliseconds. */
   readonly troubleMs: number;
   /** Mean time between two faults, in milliseconds. */
   readonly faultMs: number;
   /** The relative frequency of each fault. */
   readonly weights: Readonly<Record<Fault, number>>;
   readonly latencyMs: number;
-  /** The longest time that a message takes from broker to broker, and to the log, in milliseconds. */
+  /** The maximum latency of a message between brokers, and to the log, in milliseconds. */
   readonly busMs: number;
   readonly logMs: number;
   /** The share of messages to and from the log that get lost. */
@@ -60,7 +60,7 @@ export interface ClusterPlan {
   readonly compareEvery: number;
   /** Throttles for all mailboxes. */
   readonly throttles: Throttles;
-  /** How many ids of ended tasks a shard remembers. */
+  /** The capacity of the deduplication window. */
   readonly knownIds: number;
   /** Whether clients ask which of their tasks are duplicates. */
   readonly checksDuplicates: boolean;
@@ -70,14 +70,14 @@ export interface ClusterPlan {
 export function drawCluster(random: SeededRandom): ClusterPlan {
   const kinds = random.chance(0.1) ? 1 : random.float();
   const weights = Object.fromEntries(
-    // Little is promised after a loss of acknowledged records, so that fault has its own plans.
+    // Few guarantees hold after a loss of acknowledged records, so that fault has its own plans.
     FAULTS.map((fault) => [fault, fault !== 'lost tail' && random.chance(kinds) ? 1 + random.below(4) : 0]),
   ) as Record<Fault, number>;
   return {
     shards: 2 + random.below(4),
     brokers: 2 + random.below(3),
     clients: 2 + random.below(4),
-    // In the same time, many short lives find more than a few long ones.
+    // For the same time spent, many short runs find more than a few long ones.
     troubleMs: random.chance(0.04) ? 4000 + random.below(8000) : 1500 + random.below(3500),
     faultMs: 100 + random.below(900),
     weights,
@@ -100,7 +100,7 @@ export function drawCluster(random: SeededRandom): ClusterPlan {
   };
 }
 
-/** Few tasks may run or begin at a time, and yet all must end. */
+/** Tight throttles, under which all tasks must still end. */
 function drawThrottles(random: SeededRandom): Throttles {
   return new Throttles([
     { mailboxes: '*', most: 1 + random.below(5), perMs: 0 },

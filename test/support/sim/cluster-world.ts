@@ -41,7 +41,7 @@ import type { WorldOptions } from './world.ts';
 
 /** Options that a seed does not decide. */
 export interface ClusterWorldOptions extends WorldOptions {
-  /** Nobody works until there are no more faults, and the logs are small, so that they fill up. */
+  /** No client works until the faults have stopped, and the logs are small, so that they fill up. */
   readonly heaps?: boolean;
   /** Overrides parts of the plan. */
   readonly plan?: Partial<ClusterPlan>;
@@ -50,30 +50,30 @@ export interface ClusterWorldOptions extends WorldOptions {
 const MAX_ATTEMPTS = 3;
 const BACKOFF = { backoffInitialMs: 10, backoffMaxMs: 60 };
 const LONG_MS = 3_600_000;
-/** Virtual time in which a cluster without faults must come to rest, in addition to the grace period. */
+/** The virtual time in which a cluster without faults must converge, in addition to the grace period. */
 const PATIENCE_MS = 15_000;
-/** The same for the logs to become short, which takes longer: each turn of the upkeep copies one record. */
+/** The time limit for compaction, which is slower: each maintenance step copies one record. */
 const FADING_MS = 60_000;
-/** By what factor everything is slower than in a world with a single broker. */
+/** How many times slower everything is than in the single-broker simulation. */
 const PACE = 10;
 const MOST_BROKERS = 4;
 /** How far clocks may be off, in milliseconds. */
 const SKEW_MS = 2000;
-/** Within this time, in milliseconds, what is said at one end is known at the other, if nothing is wrong. */
+/** The maximum delay between a client and an owner without faults, in milliseconds. */
 const LAG_MS = 2000;
-/** A broker that has slept for longer, in milliseconds, must not rely on what it knew. */
+/** A broker that was suspended for longer than this, in milliseconds, must confirm its ownership. */
 const SLEPT_MS = 1000;
 
-/** The most mailboxes into which a rule splits a capability. */
+/** The maximum number of partitions of a capability. */
 const MOST_PARTS = 4;
 
-/** How long servers that have lost their power are away, in milliseconds. */
+/** How long the NATS servers are down after a power failure, in milliseconds. */
 const LOST_MS = 200;
 
-/** More calls than this at the same moment are taken for an endless loop. */
+/** More callbacks than this at one instant count as a livelock. */
 const BUSY = 50_000;
 
-/** A place for brokers, which clients know by name. */
+/** A host for brokers, which clients know by name. */
 interface Site {
   readonly name: string;
   node: Node | undefined;
@@ -85,13 +85,13 @@ interface Ownership {
   by: string;
   revision: number;
   counter: number;
-  /** The log refuses its records, because somebody else has begun an epoch, though a void one. */
+  /** Whether the log refuses its records because another broker has written an epoch record, even a void one. */
   fenced: boolean;
-  /** The log has lost records since, so the owner may have delivered tasks that are different ones now. */
+  /** Whether the log has lost records since, so that the owner may have delivered tasks whose orders were reused. */
   readonly misled?: boolean;
 }
 
-/** Brokers, the log and the documents that they share, their clients, and all their faults, from one seed. */
+/** A deterministic simulation of a cluster: brokers, their shared log and documents, clients and faults. */
 export class ClusterWorld implements Surroundings {
   readonly clock: VirtualClock;
   readonly random: SeededRandom;
@@ -113,18 +113,18 @@ export class ClusterWorld implements Surroundings {
   private readonly cuts = new Set<readonly [string, string]>();
   private noisy = false;
   private late = false;
-  /** When a broker last had a fault; `Infinity`: it has one now. */
+  /** When a broker last had a fault; `Infinity` if it has one now. */
   private readonly troubled = new Map<string, number>();
   /** When a shard last got another owner. */
   private movedAt = 0;
-  /** Sleeping brokers, and since when they sleep. */
+  /** Suspended brokers, and since when. */
   private readonly asleep = new Map<Node, number>();
-  /** Brokers that have slept for long, and when they woke, by their own clocks. */
+  /** Brokers that were suspended for long, and when they resumed, by their own clocks. */
   private readonly woken = new Map<Node, number>();
   /** Versions of the placement rules that were replaced. */
   private readonly replacedRules = new Set<number>();
   private records = 0;
-  /** Number of calls at the current moment. */
+  /** Number of callbacks at the current instant. */
   private calls = 0;
   private failure: Error | undefined;
 
@@ -169,9 +169,9 @@ export class ClusterWorld implements Surroundings {
         skewMs: plan.weights.clock > 0 ? 2 * SKEW_MS : 0,
       },
     });
-    // What was forgotten and is published again is another task.
+    // An id that was evicted and is published again is a new task.
     if (plan.knownIds < MANY_IDS) this.ledger.scatter(['*', ...MAILBOXES, ...REPLIES]);
-    // From numbers of its own, so that the others stay the same.
+    // Use a separate generator, so that the other draws of the seed stay the same.
     const repeats = new SeededRandom(~seed).chance(0.3);
     this.traffic = new Traffic({ clock, random, ledger: this.ledger, pace: PACE, heaps, repeats });
     this.trace(() => JSON.stringify(plan));
@@ -187,7 +187,7 @@ export class ClusterWorld implements Surroundings {
     }
   }
 
-  /** Runs everything, from the first publish to the last check. @throws Broken if a promise is broken. */
+  /** Runs the simulation, from the first publish to the last check. @throws InvariantViolation */
   run(): void {
     watchDecisions(
       (decision) => this.ledger.gave(decision),
@@ -199,7 +199,7 @@ export class ClusterWorld implements Surroundings {
     this.fade();
   }
 
-  // ── Trouble ──────────────────────────────────────────────────────────────────────────────────
+  // Fault injection
 
   private trouble(): void {
     const { plan, clock } = this;
@@ -284,7 +284,7 @@ export class ClusterWorld implements Surroundings {
     const before = clock.now();
     clock.step();
     this.calls = clock.now() > before ? 0 : this.calls + 1;
-    if (this.calls > BUSY) throw new Broken('somebody turns in circles: time does not go on');
+    if (this.calls > BUSY) throw new Broken('livelock: time does not advance');
     const broken = this.failure ?? this.ledger.broken;
     if (broken !== undefined) throw broken;
   }
@@ -377,7 +377,7 @@ export class ClusterWorld implements Surroundings {
   }
 
   private crash(node: Node): void {
-    this.trace(() => `*** ${node.id} dies`);
+    this.trace(() => `*** ${node.id} crashes`);
     this.check();
     this.bury(node);
   }
@@ -399,15 +399,15 @@ export class ClusterWorld implements Surroundings {
     this.trace(
       () => `*** ${node.id} has ended: ${error ? `${error.code} ${error.message}` : 'as it was told'}`,
     );
-    // After a loss of records a broker must end, because it must not go on with what it knows.
+    // After a loss of records a broker must stop, because its state is no longer valid.
     const lost = error?.code === 'corrupt' && this.plan.weights['lost tail'] > 0;
-    if (error && !lost) this.failure ??= new Broken(`${node.id} can't go on: ${error.message}`);
+    if (error && !lost) this.failure ??= new Broken(`${node.id} has failed: ${error.message}`);
     if (site.node === node) this.bury(node);
   }
 
   private pause(node: Node, ms: number): void {
     if (node.life.paused) return;
-    this.trace(() => `*** ${node.id} sleeps for ${Math.round(ms)} ms`);
+    this.trace(() => `*** ${node.id} is suspended for ${Math.round(ms)} ms`);
     node.life.pause();
     this.asleep.set(node, this.clock.now());
     this.troubled.set(node.id, Infinity);
@@ -417,7 +417,7 @@ export class ClusterWorld implements Surroundings {
 
   private wake(node: Node): void {
     if (!node.life.paused || node.life.over) return;
-    this.trace(() => `*** ${node.id} wakes`);
+    this.trace(() => `*** ${node.id} resumes`);
     node.life.resume();
     if (this.clock.now() - (this.asleep.get(node) ?? Infinity) > SLEPT_MS)
       this.woken.set(node, node.life.now());
@@ -434,7 +434,7 @@ export class ClusterWorld implements Surroundings {
     node.stop(deadlineMs);
   }
 
-  /** Drains a broker, which takes that back after a while, unless it has been stopped. */
+  /** Drains a broker, and cancels the drain after a while unless the broker is stopping. */
   private drain(node: Node, ms: number): void {
     if (!node.ready || node.life.paused) return;
     this.trace(() => `*** ${node.id} drains for ${Math.round(ms)} ms`);
@@ -446,7 +446,7 @@ export class ClusterWorld implements Surroundings {
 
   private undrain(node: Node): void {
     if (node.stopping || node.broker.phase !== 'draining') return;
-    this.trace(() => `*** ${node.id} stays`);
+    this.trace(() => `*** ${node.id} cancels its drain`);
     this.troubleEnded(node.id);
     this.ledger.unsettled();
     node.broker.undrain();
@@ -570,12 +570,12 @@ export class ClusterWorld implements Surroundings {
   }
 
   private readStale(ms: number): void {
-    this.trace(() => `*** who reads a document may get the former one for ${Math.round(ms)} ms`);
+    this.trace(() => `*** documents may be read stale for ${Math.round(ms)} ms`);
     this.store.staleReads = 0.5;
     this.clock.after(ms, () => (this.store.staleReads = 0));
   }
 
-  /** Splits capabilities differently, through a broker that may not know the latest rules. */
+  /** Changes the partitions of capabilities, through a broker that may not have the latest rules. */
   private changeRules({ id, ready, life, cluster }: Node): void {
     if (!ready || life.paused) return;
     const { random } = this;
@@ -595,7 +595,7 @@ export class ClusterWorld implements Surroundings {
     });
   }
 
-  /** The servers lose their power, and what they had not flushed. */
+  /** The NATS servers lose power, and with it their unflushed records. */
   private loseTail(): void {
     const { random, log, shadows } = this;
     const shard = random.below(this.plan.shards);
@@ -606,7 +606,7 @@ export class ClusterWorld implements Surroundings {
     shadows.lose(shard, last);
     const owner = log.lastOwner(shard);
     const epoch = owner ? readOwnerHead(owner.bytes).epoch : { revision: 0, counter: 0 };
-    // Whoever is the next owner, this one may go on for a while with the lost records.
+    // Whoever the next owner is, this one may continue for a while with the lost records.
     this.owners[shard] = { by: owner?.by ?? '', ...epoch, fenced: false, misled: true };
     this.ledger.lost();
     this.everybody(Infinity);
@@ -653,7 +653,7 @@ export class ClusterWorld implements Surroundings {
     client.die();
   }
 
-  /** Purges or revives dead letters, as an administrator would. */
+  /** Purges or redrives dead letters, as an administrator would. */
   private administer(): void {
     const { random } = this;
     for (const [, owner] of this.serving()) {
@@ -663,7 +663,7 @@ export class ClusterWorld implements Surroundings {
         if (tasks.state[slot] !== State.dead || random.chance(0.5)) continue;
         const story = this.storyAt(owner, slot);
         if (!story) continue;
-        // An owner that is about to be replaced may not carry out what it was asked.
+        // An owner that is about to be replaced may never commit the request.
         if (random.chance(0.3)) {
           if (owner.endings.purge(slot, this.clock.now())) story.purgeAsked = true;
         } else if (owner.endings.redrive(slot)) this.ledger.reviving(story);
@@ -699,7 +699,7 @@ export class ClusterWorld implements Surroundings {
     this.troubled.set('*', at);
   }
 
-  // ── What the log says ────────────────────────────────────────────────────────────────────────
+  // Invariants of the log
 
   private stored(by: string, shard: number, sequence: number, subject: Subject, bytes: Uint8Array): void {
     this.shadows.record(shard, sequence, subject, bytes);
@@ -710,9 +710,11 @@ export class ClusterWorld implements Surroundings {
       if (last.by !== by) throw new Broken(`${by} and ${last.by} are both owners of shard ${shard}`);
       return;
     }
-    // The log takes the first record of an epoch from anybody. An epoch that comes too late is void.
+    // The log accepts the first record of an epoch from any broker. An outdated epoch is void.
     if (!beginsEpoch)
-      throw new Broken(`the log took what ${by} wrote as the owner of shard ${shard}, which is ${last.by}'s`);
+      throw new Broken(
+        `the log accepted an owner record from ${by} in shard ${shard}, which ${last.by} owns`,
+      );
     if (outranks(last, epoch)) {
       last.fenced = true;
       return;
@@ -751,7 +753,7 @@ export class ClusterWorld implements Surroundings {
     this.checkClaims(node);
   }
 
-  /** A broker must believe the latest of all claims to a shard. */
+  /** A broker must follow the claim with the latest epoch. */
   private checkClaims({ id, cluster }: Node): void {
     const { peers } = (cluster as unknown as MembershipInsides).pulses;
     for (const { claims } of peers.values()) {
@@ -765,13 +767,13 @@ export class ClusterWorld implements Surroundings {
 
   private compare({ log }: Node, owner: Owner): void {
     const { shard, state } = owner;
-    // The next owner may have cut away what a former one still has. For the owner, a cut counts as soon as it is
-    // decided.
+    // The next owner may have truncated records that a former one still needs. For the current owner, a truncation
+    // counts as soon as it is requested.
     this.shadows.check(shard, state, this.isCurrent(owner) ? log.extent(shard).first : undefined);
     this.checkRuns(owner);
   }
 
-  /** A task that repeats has one run at a time, unless it has begun anew, or moves. */
+  /** A schedule has one live run at a time, unless it was republished or migrated. */
   private checkRuns({ state }: Owner): void {
     const { tasks } = state;
     const running = new Map<Story, string>();
@@ -788,10 +790,7 @@ export class ClusterWorld implements Surroundings {
     }
   }
 
-  /**
-   * Checks the state of all shards that are served, except where an owner may not know yet that the log has lost
-   * records, and has others in their places.
-   */
+  /** Checks the state of all served shards, except where the owner may not know yet that the log has lost records. */
   private check(): void {
     for (const [node, owner] of this.serving()) {
       const isMisled = this.owners[owner.shard]!.misled === true;
@@ -813,22 +812,22 @@ export class ClusterWorld implements Surroundings {
       if (owner.holders !== holders) continue;
       const current = this.isCurrent(owner);
       if (!current && owner.journal.confirmedAt < (this.woken.get(node) ?? -Infinity))
-        throw new Broken(`${node.id} has slept, and delivers from shard ${shard}, which was taken meanwhile`);
+        throw new Broken(`${node.id} was suspended, and delivers from shard ${shard}, which was taken over`);
       return !current;
     }
-    throw new Broken(`shard ${shard} is served by nobody, and delivers`);
+    throw new Broken(`shard ${shard} delivers without a serving owner`);
   }
 
   private mayDoubt(edge: string, shard: number, since: number): boolean {
     return [edge, this.owners[shard]!.by, '*'].some((id) => (this.troubled.get(id) ?? 0) + LAG_MS >= since);
   }
 
-  /** Whether all brokers that are there have heard each other since then. Others may have died. */
+  /** Whether all running brokers have been connected to each other since then. Others may have crashed. */
   private wasWhole(since: number): boolean {
     return ['*', ...this.nodes.map(({ id }) => id)].every((id) => (this.troubled.get(id) ?? 0) < since);
   }
 
-  /** An owner must know all who can get a broadcast, also if it has just taken the shard. */
+  /** An owner must know all recipients of a broadcast, even right after a takeover. */
   private fansOut(audience: Audience): void {
     const since = this.clock.now() - LAG_MS;
     const owners = this.nodes.flatMap(({ broker }) => this.owners.map((_, shard) => broker.shards.at(shard)));
@@ -847,7 +846,7 @@ export class ClusterWorld implements Surroundings {
     return this.movedAt < since;
   }
 
-  // ── What clients find around them ────────────────────────────────────────────────────────────
+  // The environment of clients
 
   dial(client: SimClient): SimConnection | undefined {
     const { clock, random, plan, ledger } = this;
@@ -917,7 +916,7 @@ export class ClusterWorld implements Surroundings {
   look(story: Story): void {
     if (story.scattered) return;
     const found = this.currentOwner(story);
-    // The owner may not have read yet what was acknowledged, or may have lost records in its place.
+    // The owner may not have applied everything that was acknowledged, or may have applied lost records.
     if (!found || this.owners[found.owner.shard]!.misled === true) return;
     if (found.owner.state.sequence !== this.log.extent(found.owner.shard).last) return;
     this.ledger.looked(story, this.lookAt(found, story));
@@ -944,11 +943,11 @@ export class ClusterWorld implements Surroundings {
     return { state: state!, result: resultOf(found) };
   }
 
-  // ── Peace ────────────────────────────────────────────────────────────────────────────────────
+  // Convergence
 
-  /** Ends all faults. Now everything must come to its end. */
+  /** Stops all faults, and runs until all tasks have ended. */
   private heal(): void {
-    this.trace(() => '*** peace');
+    this.trace(() => '*** faults stop');
     this.calm = true;
     this.lead();
     this.quiet();
@@ -971,7 +970,7 @@ export class ClusterWorld implements Surroundings {
     for (const client of this.clients) {
       if (!client.alive) continue;
       client.finish();
-      // Results for a session wait for it as long as it lives.
+      // Results for a session wait for it as long as it is alive.
       for (const mailbox of REPLIES) {
         if (!client.serves(mailbox)) client.attach({ mailbox, window: 4, types: [], listener: false });
       }
@@ -990,7 +989,7 @@ export class ClusterWorld implements Surroundings {
     this.check();
   }
 
-  /** Ends what repeats as soon as it has had a run since then. */
+  /** Cancels each schedule as soon as it has had a run after `since`. */
   private endRepeats(since: number): void {
     for (const [, owner] of this.serving()) {
       const { tasks } = owner.state;
@@ -1002,7 +1001,7 @@ export class ClusterWorld implements Surroundings {
     }
   }
 
-  /** Patience begins anew when there is less `left` than ever. */
+  /** Runs until `done`. The timeout restarts whenever `left` reaches a new minimum. */
   private until(what: string, done: () => boolean, patienceMs = PATIENCE_MS, left = () => 0): void {
     let fewest = Infinity;
     let end = 0;
@@ -1012,12 +1011,12 @@ export class ClusterWorld implements Surroundings {
       fewest = Math.min(fewest, now);
       for (let calls = this.random.below(60); calls >= 0; calls--) this.step();
       if (this.clock.now() > end) {
-        throw new Broken(`it never happens that ${what}: ${[...this.restless()].slice(0, 6).join('; ')}`);
+        throw new Broken(`timed out waiting until ${what}: ${[...this.restless()].slice(0, 6).join('; ')}`);
       }
     }
   }
 
-  /** What is not as it should be in a cluster that has nothing to do. */
+  /** The reasons why the cluster has not converged yet. */
   private *restless(): Generator<string> {
     for (const { name, node } of this.sites) if (!node?.ready) yield `${name} does not serve`;
     for (const client of this.clients) {
@@ -1033,11 +1032,11 @@ export class ClusterWorld implements Surroundings {
     const owners = [...this.serving()].filter(([, owner]) => owner.shard === shard);
     if (owners.length !== 1) yield `shard ${shard} has ${owners.length} owners`;
     for (const [node, owner] of owners) {
-      if (!this.isCurrent(owner)) yield `the owner of shard ${shard} is not the one of the log`;
+      if (!this.isCurrent(owner)) yield `the owner of shard ${shard} does not have the log's latest epoch`;
       for (const { id, cluster } of this.nodes) {
         if (cluster.claim(shard)?.broker !== node.id)
           yield `${id} does not know that ${node.id} serves ${shard}`;
-        if (cluster.assigned(shard)?.broker !== node.id) yield `shard ${shard} is not where it is to be`;
+        if (cluster.assigned(shard)?.broker !== node.id) yield `shard ${shard} is not at its assigned broker`;
       }
     }
   }
@@ -1047,10 +1046,10 @@ export class ClusterWorld implements Surroundings {
     { state, shard, journal, holders, decisions, ready }: Owner,
   ): Generator<string> {
     if (!journal.idle) yield `${id} has something to write to shard ${shard}`;
-    // What other shards have sent counts as received when it is in the log.
+    // Forwarded messages count as received once they are in the log.
     if (state.sequence !== this.log.extent(shard).last)
       yield `${id} has yet to apply the log of shard ${shard}`;
-    if (state.outbox.size > 0) yield `shard ${shard} has ${state.outbox.size} parcels`;
+    if (state.outbox.size > 0) yield `shard ${shard} has ${state.outbox.size} outbox messages`;
     for (const slot of state.tasks.slots()) {
       if (state.tasks.state[slot] === State.dead) continue;
       const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
@@ -1063,10 +1062,10 @@ export class ClusterWorld implements Surroundings {
     }
   }
 
-  /** Checks the promises for everything that the cluster was ever asked to do. */
+  /** Checks the guarantees for every task that was ever published. */
   private reckon(): void {
     const { ledger } = this;
-    for (const name of ledger.sound()) throw new Broken(`${name} is held, and all is done`);
+    for (const name of ledger.sound()) throw new Broken(`${name} is still leased after all tasks have ended`);
     for (const story of ledger.stories.values()) {
       if (story.fields.to === '*') ledger.closeBroadcast(story);
       if (story.id === '' || story.fields.to === '*') continue;
@@ -1086,7 +1085,7 @@ export class ClusterWorld implements Surroundings {
     this.until('the logs are short', short, FADING_MS);
   }
 
-  // ── Details ──────────────────────────────────────────────────────────────────────────────────
+  // Helpers
 
   private loggerOf(id: string): Logger {
     const log = (fields: object, message: string): void =>
@@ -1104,7 +1103,7 @@ export class ClusterWorld implements Surroundings {
   }
 }
 
-/** What a broker has heard from others. */
+/** The private state of `Membership`, for checks only. */
 interface MembershipInsides {
   readonly pulses: { readonly peers: ReadonlyMap<string, { readonly claims: ReadonlyMap<number, Epoch> }> };
 }
@@ -1118,7 +1117,7 @@ interface RelayInsides {
   >;
 }
 
-/** What a broker still keeps about leases and settlements that have ended. */
+/** The state of ended leases and settlements that a broker has leaked. */
 function* leftOver(node: Node): Generator<string> {
   for (const session of node.sessions()) {
     if (session.inFlightLeases !== 0)
@@ -1129,7 +1128,7 @@ function* leftOver(node: Node): Generator<string> {
   if (size > 0) yield `${node.id} waits for the answer to ${size} settlements`;
   const { farewells, sessions } = relay as unknown as RelayInsides;
   for (const [shard, left] of farewells)
-    if (left.size > 0) yield `${node.id} has ${left.size} farewells for shard ${shard}`;
+    if (left.size > 0) yield `${node.id} has ${left.size} unreported ended sessions for shard ${shard}`;
   for (const [session, { leases, copies }] of sessions) {
     if (leases.shards.size > 0) yield `${node.id} keeps leases of ${session}`;
     if (copies.size > 0) yield `${node.id} keeps copies of ${session}`;

@@ -5,7 +5,7 @@ import type { SeededRandom } from '../random.ts';
 import type { ClientFrame, Event } from './frames.ts';
 import { FrameReader } from './frames.ts';
 
-/** When more bytes than this are on their way to a client, its connection takes no more. */
+/** A connection applies back-pressure when more bytes than this are in flight to the client. */
 const WINDOW_BYTES = 2 * 1024;
 
 /** The client's end of a connection. */
@@ -15,7 +15,7 @@ export interface ClientEnd {
   closed(): void;
 }
 
-/** Observes what the broker hears and says, at its end of the connections. */
+/** Observes the frames that the broker receives and sends, at its end of the connections. */
 export interface Observer {
   opened(connection: SimConnection): void;
   heard(connection: SimConnection, frame: ClientFrame): void;
@@ -39,8 +39,8 @@ export interface ConnectionOptions {
 }
 
 /**
- * A connection that delays frames, but never reorders them. It may break at any moment. Then frames on their way are
- * lost, and each end learns of it in its own time, the broker perhaps never.
+ * A connection that delays frames, but never reorders them. It may break at any moment. Frames in flight are then lost,
+ * and each end notices after its own delay, the broker perhaps never.
  */
 export class SimConnection {
   /** The session that it carries; '' until the welcome. */
@@ -72,22 +72,22 @@ export class SimConnection {
     this.upAt = options.clock.now() + options.stallMs;
   }
 
-  /** Whether the broker has been told to stop writing. */
+  /** Whether the broker is under back-pressure. */
   get congested(): boolean {
     return this.full;
   }
 
-  /** Whether the broker can say nothing more, because what it has said fills a connection that has broken. */
+  /** Whether the connection is broken and full, so that the broker can send nothing more. */
   get clogged(): boolean {
     return this.broken && this.full;
   }
 
-  /** Whether the client has given it up. What the client has sent may still arrive. */
+  /** Whether the client has abandoned it. Frames that the client has sent may still arrive. */
   get abandoned(): boolean {
     return this.clientKnows;
   }
 
-  /** Whether the broker takes it for open. */
+  /** Whether the broker considers it open. */
   get open(): boolean {
     return this.brokerEnd !== undefined && !this.brokerKnows;
   }
@@ -98,24 +98,24 @@ export class SimConnection {
     this.options.observer.opened(this);
   }
 
-  // ── The client's side ────────────────────────────────────────────────────────────────────────
+  // The client's side
 
   send(frame: ClientFrame): void {
     if (!this.clientKnows) this.upward(() => this.arrive(frame));
   }
 
-  /** The client gives it up. The broker learns of it after all frames, or never if `quietly`. */
+  /** The client abandons the connection. The broker notices after all frames, or never if `quietly`. */
   abandon(quietly: boolean): void {
     if (this.clientKnows) return;
     this.clientKnows = true;
     if (!quietly) this.upward(() => this.brokerLearns());
   }
 
-  // ── The broker's side ────────────────────────────────────────────────────────────────────────
+  // The broker's side
 
   write(bytes: Buffer): boolean {
     if (this.brokerKnows) return true;
-    // The events point into the frame, whose memory the broker uses again.
+    // The events point into the frame, whose memory the broker reuses.
     const events = this.reader.read(Buffer.from(bytes));
     this.options.observer.said(this, events);
     this.downBytes += bytes.length;
@@ -141,7 +141,7 @@ export class SimConnection {
     else this.options.life.soon(() => this.brokerEnd?.gone());
   }
 
-  // ── What happens to it ───────────────────────────────────────────────────────────────────────
+  // Faults
 
   /** The connection breaks. The broker learns of it after `brokerAfterMs`, or never if that is undefined. */
   break(clientAfterMs: number, brokerAfterMs: number | undefined): void {
@@ -184,7 +184,7 @@ export class SimConnection {
     this.clientEnd.closed();
   }
 
-  /** Runs something at the broker. While its process sleeps, that waits until it wakes. */
+  /** Runs `run` at the broker, after its process has resumed if it is suspended. */
   private tellBroker(run: () => void): void {
     const { life } = this.options;
     if (life.paused) life.soon(run);
@@ -199,7 +199,7 @@ export class SimConnection {
     this.downAt = this.later(this.options.clock, this.down, this.downAt, run);
   }
 
-  /** Lets something arrive after everything that is on its way in the same direction. Returns the time of arrival. */
+  /** Schedules `run` behind everything in flight in the same direction. Returns its time of arrival. */
   private later(receiver: Clock, queue: (() => void)[], last: number, run: () => void): number {
     const { clock, random, latencyMs } = this.options;
     const now = clock.now();

@@ -11,7 +11,7 @@ import type { ReadTaskFields } from '../../../src/wire/native/task.ts';
 import { TaskReader } from '../../../src/wire/native/task.ts';
 import { leaseName, leaseText } from './frames.ts';
 
-/** An owner has given a task or a result to a worker. It may leave the broker later, or never. */
+/** A lease that an owner has granted. Its delivery may leave the broker later, or never. */
 export interface Decision {
   readonly holders: LeaseTable;
   /** The bytes of the lease, as text. */
@@ -32,8 +32,8 @@ let watcher: ((decision: Decision) => void) | undefined;
 let fansOut: ((audience: Audience) => void) | undefined;
 
 /**
- * Replaces the watcher that sees all decisions of owners, and the one that is called when an owner is about to decide
- * who gets a broadcast. One of each is enough, as worlds run one after the other.
+ * Sets the observer of all granted leases, and the one that is called before an owner fans out a broadcast. One of each
+ * is enough, because simulations run one after the other.
  */
 export function watchDecisions(
   watch: (decision: Decision) => void,
@@ -43,7 +43,7 @@ export function watchDecisions(
   fansOut = beforeBroadcast;
 }
 
-// The simulation compares leases that clients have with those that owners gave.
+// Lease tokens stay unsealed, because the simulation compares the leases of clients with those of owners.
 LeaseTokens.prototype.seal = (lease) => lease;
 LeaseTokens.prototype.open = () => {};
 LeaseTokens.prototype.openIn = (bytes, start, end, lease) => lease.read(bytes, start, end);

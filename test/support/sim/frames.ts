@@ -31,7 +31,7 @@ export type Saying =
       readonly mailbox: string;
       readonly window: number;
       readonly listener: boolean;
-      /** Whether it is a listener to some types only, which misses broadcasts of other types. */
+      /** Whether it is a listener with a type filter, which misses broadcasts of other types. */
       readonly picky: boolean;
     }
   | { readonly kind: 'detach'; readonly attachment: number }

@@ -12,29 +12,29 @@ import type { Decision } from './decisions.ts';
 import type { ClientFrame, Delivered, Event, Saying, Settling } from './frames.ts';
 import { leaseBytes, leaseName, leaseText } from './frames.ts';
 
-/** A broken promise. */
+/** A violation of one of the broker's guarantees. */
 export class Broken extends Error {
-  override readonly name = 'Broken';
+  override readonly name = 'InvariantViolation';
 }
 
-/** What a ledger must know about the parts of a cluster between clients and owners. By default there are none. */
+/** What a ledger must know about the cluster between clients and owners. */
 export interface Between {
-  /** Whether the decision was made by a former owner of the shard, while there was another one. */
+  /** Whether the lease was granted by an owner that had already been replaced. */
   isVoid(decision: Decision): boolean;
-  /** Whether a holder connected to this broker may have been taken for lost since then, though it was well. */
+  /** Whether a healthy holder at this broker may have been considered lost since then. */
   mayDoubt(edge: string, shard: number, since: number): boolean;
-  /** Whether nothing has been wrong anywhere since then. */
+  /** Whether there has been no fault anywhere since then. */
   wasCalm(since: number): boolean;
-  /** How late the words of clients and owners may reach each other, in milliseconds. */
+  /** The maximum delay between clients and owners, in milliseconds. */
   readonly lagMs: number;
   /** The largest difference between the clocks of brokers, in milliseconds. */
   readonly skewMs: number;
 }
 
-/** What a broker says about a task, if it knows it. */
+/** The result of looking up a task; `undefined` if the broker does not know it. */
 export type Look = { readonly state: TaskState; readonly result: Result | undefined } | undefined;
 
-/** A single broker, whose clients speak with the owner itself. */
+/** A single broker, whose clients reach the owner directly. */
 export const NOTHING_BETWEEN: Between = {
   isVoid: () => false,
   mayDoubt: () => false,
@@ -43,11 +43,11 @@ export const NOTHING_BETWEEN: Between = {
   skewMs: 0,
 };
 
-/** What still counts from a former connection, if its broker has not heard of the later one. */
+/** The operations that still count from a former connection, if its broker does not know of the later one. */
 const COUNTS = new Set<Saying['kind']>(['publish', 'settle', 'cancel']);
 
 export interface LedgerOptions {
-  /** Whether brokers soon forget the ids of tasks that have ended. */
+  /** Whether the deduplication window is so small that it evicts ids. */
   readonly forgets?: boolean;
   readonly between?: Between;
   readonly clock: Clock;
@@ -61,14 +61,14 @@ export interface LedgerOptions {
   readonly trace: (line: () => string) => void;
 }
 
-/** A result of a task that was seen; {@link Story.results} has its name in the log. */
+/** An observed result of a task. {@link TaskHistory.results} has its name in the log. */
 interface SeenResult {
   readonly outcome: number;
   readonly finishedAtMs: bigint;
   received: boolean;
 }
 
-/** What is known about a task from outside: what was asked of the broker, and what it has answered. */
+/** The externally observable history of a task: the requests to the broker, and its responses. */
 export class Story {
   readonly fields: TaskFields;
   /** Whether it is a broadcast's copy for one mailbox. */
@@ -79,10 +79,10 @@ export class Story {
   /** When a broker first received it. */
   heardAt = Infinity;
   heardLastAt = -Infinity;
-  /** How often brokers have received it, and how many acks have called it new. */
+  /** How often brokers have received it, and how many acks have reported it as new. */
   receipts = 0;
   creations = 0;
-  /** For a copy: what it is a copy of. That may be published again later. */
+  /** For a copy: its broadcast, which may be published again later. */
   broadcast: Story | undefined;
   /** Where it was received and is not answered yet: broker, session and batch. */
   readonly open = new Set<string>();
@@ -95,7 +95,7 @@ export class Story {
   deliveries = 0;
   /** The number of the last delivery that an owner must know about. */
   lastDelivery = 0;
-  /** Failures accepted by the broker since it was last revived, if they count as attempts. */
+  /** The failures that the broker has accepted as attempts since the last redrive. */
   failures = 0;
   /** It must not be delivered again before this time. */
   notBefore = 0;
@@ -137,7 +137,7 @@ export class Story {
     return delayMs > 0 ? this.heardAt + delayMs : notBeforeMs;
   }
 
-  /** Between which times it may begin to be too late for a delivery: that depends on which publish was accepted. */
+  /** The range of its possible deadlines, which depend on which publish was accepted. */
   get expiry(): { readonly first: number; readonly last: number } {
     const { ttlMs, deadlineMs } = this.fields;
     const { heardAt, heardLastAt } = this.broadcast ?? this;
@@ -147,7 +147,7 @@ export class Story {
 
   /** Whether every attempt to publish it was refused for certain. */
   get refused(): boolean {
-    // After a change of the rules, a broker that is full may not find what another one has accepted.
+    // After a change of the rules, a full broker may not find a task that another one has accepted.
     const unfound = this.scattered && this.acked;
     return this.tries > 0 && this.refusals === this.tries && !unfound;
   }
@@ -172,13 +172,13 @@ interface Attached {
   readonly listener: boolean;
   readonly picky: boolean;
   window: number;
-  /** The largest window before, which still applies until the owner has heard of the change; `Infinity`: adaptive. */
+  /** The largest earlier window, which applies until the owner has learned of the change; `Infinity` if adaptive. */
   former: number;
   changedAt: number;
   readonly since: number;
 }
 
-/** A session, as far as the broker has heard from it. */
+/** A session, as far as the broker knows it. */
 interface Known {
   /** The broker that it was last connected to. */
   broker: string;
@@ -192,13 +192,13 @@ interface Known {
   listAskedAt: number;
   incarnation: number;
   connection: SimConnection | undefined;
-  /** When that has ended; `Infinity`: it has not. */
+  /** When that connection ended; `Infinity` if it is open. */
   lostAt: number;
 }
 
 /**
- * Observes everything that passes between the brokers and all clients, at the broker's end, and compares it with what
- * is promised. It does not depend on how a broker works.
+ * The checker of a simulation: observes all frames between brokers and clients, at the broker's end, and checks them
+ * against the guarantees. It does not depend on how a broker works.
  */
 export class Ledger implements Observer {
   readonly stories = new Map<string, Story>();
@@ -223,7 +223,7 @@ export class Ledger implements Observer {
     string,
     { before: number; at: number; readonly last: Map<string, number> }
   >();
-  /** Mailboxes that have had a listener, to which a copy may have ended a task, and then got lost. */
+  /** Mailboxes that have had a listener. A copy to a listener may end a task and then get lost. */
   private readonly listened = new Set<string>();
   /** Mailboxes in which a task may be overtaken by a later one. */
   readonly unordered = new Set<string>();
@@ -232,7 +232,7 @@ export class Ledger implements Observer {
   private backAt = Infinity;
   /** When the log last lost its tail. */
   private lostAt = -Infinity;
-  /** The first broken promise, even if the error was caught. */
+  /** The first violation, even if the broker caught the error. */
   broken: Error | undefined;
   readonly counts = new Map<string, number>();
   private readonly between: Between;
@@ -244,7 +244,7 @@ export class Ledger implements Observer {
     this.between = options.between ?? NOTHING_BETWEEN;
   }
 
-  // ── What publishers mean ─────────────────────────────────────────────────────────────────────
+  // Publishers
 
   /** A publisher is about to send this task. */
   tries(fields: TaskFields, nonce: string): void {
@@ -295,7 +295,7 @@ export class Ledger implements Observer {
     this.count('acked');
   }
 
-  // ── What the broker hears ────────────────────────────────────────────────────────────────────
+  // Frames from clients
 
   opened(connection: SimConnection): void {
     this.hellos.set(connection, []);
@@ -309,7 +309,7 @@ export class Ledger implements Observer {
     this.guard(() => this.say(connection, events));
   }
 
-  /** Brokers catch errors and answer them, so the ledger keeps its own. */
+  /** Brokers catch errors and turn them into responses, so the ledger records the first one itself. */
   private guard(run: () => void): void {
     try {
       run();
@@ -363,7 +363,7 @@ export class Ledger implements Observer {
     }
   }
 
-  /** The publisher has repeated these tasks since, and may have been told that they were refused. */
+  /** The publisher has resent these tasks since, and may have seen them refused. */
   private belated({ says }: ClientFrame): void {
     for (const saying of says) {
       if (saying.kind !== 'publish') continue;
@@ -461,7 +461,7 @@ export class Ledger implements Observer {
     if (holding && (holding.lease === lease || verdict === 'completed')) this.holdings.delete(name);
   }
 
-  // ── What the broker says ─────────────────────────────────────────────────────────────────────
+  // Frames from brokers
 
   private say(connection: SimConnection, events: readonly Event[]): void {
     this.options.trace(
@@ -469,7 +469,7 @@ export class Ledger implements Observer {
     );
     for (const event of events) {
       if (event.kind === 'control') this.control(connection, event.frame);
-      else if (connection.session === '') throw new Broken('the broker speaks before it says welcome');
+      else if (connection.session === '') throw new Broken('the broker sent a frame before the welcome');
       else if (event.kind === 'delivery') this.delivered(connection, event.delivered);
       else if (event.kind === 'published') {
         const { batch, refused, durability } = event.ack;
@@ -491,7 +491,7 @@ export class Ledger implements Observer {
         const { batch, refused } = event.ack;
         refuseInternal(refused);
         const settle = this.known(connection).settles.get(Number(batch));
-        if (!settle) throw new Broken(`an ack for settlements ${batch}, which were not said`);
+        if (!settle) throw new Broken(`an ack for settlement batch ${batch}, which was not sent`);
         settle.items.forEach((item, index) => {
           if (!refused.some((refusal) => refusal.index === index)) this.settled(item, settle.at);
         });
@@ -565,7 +565,7 @@ export class Ledger implements Observer {
       if (connection.broker !== known.broker) return this.takeLate(welcome.sessionId, known, says);
       throw new Broken('an incarnation that was replaced is accepted');
     }
-    // If it was given up meanwhile, it has no attachments any more.
+    // A session that has expired meanwhile has no attachments any more.
     const isLate = this.now - known.lostAt >= welcome.graceMs;
     if (isLate || connection.broker !== known.broker) this.unseat(welcome.sessionId, known);
     known.broker = connection.broker;
@@ -607,25 +607,26 @@ export class Ledger implements Observer {
       if (mailbox !== to) throw new Broken(`${to} ${id} (${name}) is delivered to ${mailbox}`);
     }
     if (result) {
-      if (mailbox !== `reply:${result.requester}`) throw new Broken('a result for somebody else');
+      if (mailbox !== `reply:${result.requester}`)
+        throw new Broken('a result was delivered to the wrong requester');
       this.named.set(name, this.storyOfResult(result));
       this.resultSeen(result, name).received = true;
     }
     // The session has moved to another connection, or the lease came from a former owner.
     if (known.connection !== connection || this.voids.has(lease)) return;
     const holding = this.holdings.get(name);
-    // The broker may have found a lease void that was just listed. And a task that has run for too long may go to
-    // another worker before its holder, at another broker, is told.
+    // The broker may have voided a lease that was just reported. And a task that has run for too long may go to another
+    // worker before its holder, at another broker, is notified.
     const late = this.between.lagMs > 0 && (task?.maxRunMs ?? 0) > 0;
     if (holding && !late && this.isSure(holding) && !this.mayDoubt(holding, delivered.shard)) {
       throw new Broken(
-        `${name} is given to ${connection.session} while ${holding.session} is well and holds it`,
+        `${name} is delivered to ${connection.session} while the healthy ${holding.session} holds it`,
       );
     }
     this.holdings.set(name, {
       lease,
       session: connection.session,
-      // Results in a lane belong to nobody when their attachment is gone.
+      // Results in a reply queue count for no attachment once theirs is removed.
       mailbox: result ? '' : mailbox,
       // When a link is renewed, the owner does not learn by which attachment they were delivered.
       attachment: result && this.between.lagMs > 0 ? 0 : delivered.attachment,
@@ -636,7 +637,7 @@ export class Ledger implements Observer {
     this.crediting.add(delivered.attachment);
   }
 
-  /** Whether the broker has no reason to doubt the holder, and can't be about to tell it something. */
+  /** Whether the broker has no reason to doubt the holder, and has no frame pending for it. */
   private isSure({ connection, listedAt }: Holding): boolean {
     return connection?.open === true && !connection.congested && this.now - listedAt > this.between.lagMs;
   }
@@ -645,7 +646,7 @@ export class Ledger implements Observer {
     return this.between.mayDoubt(connection!.broker, shard, since);
   }
 
-  /** An owner has decided who gets a task. */
+  /** Checks a lease that an owner has granted. */
   gave(decision: Decision): void {
     this.guard(() => {
       const { name, task, mailbox } = decision;
@@ -683,7 +684,7 @@ export class Ledger implements Observer {
     if (last + skewMs <= now && !revived)
       throw new Broken(`${what} is delivered ${now - last} ms after its deadline`);
     if (story.dueAt > now + skewMs && !revived) throw new Broken(`${what} is delivered before its time`);
-    if (fields.repeat) throw new Broken(`${what} repeats, and is delivered itself`);
+    if (fields.repeat) throw new Broken(`${what} is a schedule, and is delivered itself`);
     const most = story.copy ? 1 : fields.maxAttempts || maxAttempts;
     if (attempt > most) throw new Broken(`${what} is delivered as attempt ${attempt} of ${most}`);
     if (attempt > deliveries + 1)
@@ -696,7 +697,7 @@ export class Ledger implements Observer {
     this.inOrder(what, `${mailbox} ${fields.priority || 2}`, session, order);
   }
 
-  /** Checks that hold as long as a task can't have become two. */
+  /** Checks that hold only while a task can't have been accepted twice. */
   private checkHistory(story: Story, { name, attempt, delivery }: Decision, what: string): void {
     const { cancelled, notBefore, failures, lastDelivery } = story;
     if (story.name !== '' && story.name !== name)
@@ -710,7 +711,7 @@ export class Ledger implements Observer {
       throw new Broken(`${what} is delivered as number ${delivery}, which was given before`);
   }
 
-  /** First deliveries are in order. Those of the same moment are so only within each session. */
+  /** First deliveries are in order. Those at the same instant are ordered only within each session. */
   private inOrder(what: string, queue: string, session: string, order: number): void {
     const { now } = this;
     let firsts = this.firsts.get(queue);
@@ -731,7 +732,7 @@ export class Ledger implements Observer {
     for (const attachment of this.crediting) {
       const known = this.sessions.get(session);
       const attached = known?.attachments.get(attachment);
-      // Each part of a split mailbox gets at least one.
+      // Each partition gets at least one task, whatever the window.
       const parted = this.scattered.has(known?.mailboxes.get(attachment) ?? '');
       if (attached && !parted) this.checkCredit(session, attachment, attached);
     }
@@ -807,14 +808,14 @@ export class Ledger implements Observer {
       story.cancelled = true;
       const holding = this.holdings.get(name);
       if (holding && this.isSure(holding) && this.between.lagMs === 0) {
-        throw new Broken(`${what} was cancelled, and ${holding.session}, which works on it, was not told`);
+        throw new Broken(`${what} was cancelled, but its holder ${holding.session} was not notified`);
       }
     } else if (outcome === CancelOutcome.TOO_LATE) {
       if (!this.mayHaveEnded(story)) throw new Broken(`${what} can't be cancelled, and nothing has ended it`);
     } else if (
       outcome === CancelOutcome.NOT_FOUND &&
       acked &&
-      // An owner that has slept may answer before it learns that it was replaced.
+      // A suspended owner may respond before it learns that it was replaced.
       this.between.wasCalm(this.now - this.between.lagMs) &&
       !this.options.shortRetention &&
       !story.purgeAsked
@@ -835,7 +836,7 @@ export class Ledger implements Observer {
     return this.options.forgets === true && this.mayHaveEnded(story);
   }
 
-  /** Whether the broker may have given up the task. */
+  /** Whether the broker may have dead-lettered the task. */
   private mayHaveDied({ fields, rejected, deliveries, copy, expiry }: Story): boolean {
     const { maxAttempts, shortRetention } = this.options;
     return (
@@ -863,7 +864,7 @@ export class Ledger implements Observer {
     if (story.refused) throw new Broken(`${what} has come, and the task was refused`);
     if (outcome === Number(Outcome.succeeded)) {
       const text = Buffer.from(payload).toString();
-      if (!story.answers.has(text)) throw new Broken(`${what} is "${text}", which no worker has said`);
+      if (!story.answers.has(text)) throw new Broken(`${what} is "${text}", which no worker has returned`);
       if (story.scattered) return seen;
       if (story.cancelled) throw new Broken(`${what} says that it succeeded, and it was cancelled`);
     } else if (story.completed && !story.scattered) {
@@ -873,11 +874,11 @@ export class Ledger implements Observer {
     } else if (outcome === Number(Outcome.cancelled)) {
       if (!story.cancelAsked) throw new Broken(`${what} says that it was cancelled, which nobody asked for`);
     } else if (!this.mayHaveDied(story))
-      throw new Broken(`${what} says ${outcome}: there was no reason to give up`);
+      throw new Broken(`${what} has outcome ${outcome} without a reason for dead-lettering`);
     return seen;
   }
 
-  // ── What happens to connections ──────────────────────────────────────────────────────────────
+  // Connections, lookups and faults
 
   ended(connection: SimConnection): void {
     this.options.trace(() => `${connection.client} ⊣ ${connection.broker}`);
@@ -888,7 +889,7 @@ export class Ledger implements Observer {
       if (holding.connection === connection) holding.connection = undefined;
   }
 
-  /** Checks what the broker says about a task. */
+  /** Checks the result of looking up a task. */
   looked(story: Story, look: Look): void {
     const { fields, acked, purgeAsked } = story;
     const what = `${fields.to} ${fields.id} (${story.name})`;
@@ -909,7 +910,7 @@ export class Ledger implements Observer {
       throw new Broken(`${what} is ${nameOf(state)}, and nothing has led to it`);
   }
 
-  /** Whether the task has ended for certain, and whoever asks for its result must still get it. */
+  /** Whether the task has certainly ended, and its kept result must still be available. */
   private isKept({ fields, completed, cancelled, purgeAsked, scattered, copy }: Story): boolean {
     const wanted = fields.keepResult && fields.requester !== '' && !copy;
     return wanted && (completed || cancelled) && !purgeAsked && !scattered && !this.options.shortRetention;
@@ -959,7 +960,7 @@ export class Ledger implements Observer {
     }
   }
 
-  /** Checks a task when everything is done: all that was promised for it must have happened. */
+  /** Checks all guarantees for a task after the simulation has converged. */
   close(story: Story, look: Look): void {
     const { fields, results } = story;
     const what = `${fields.to} ${fields.id} (${story.name})`;
@@ -977,16 +978,18 @@ export class Ledger implements Observer {
       state === TaskState.DELIVERED ||
       (state === TaskState.FINISHED && this.listened.has(fields.to));
     if (!copied && results.size === 0)
-      throw new Broken(`${what} is ${nameOf(state)}, and its requester was not told`);
+      throw new Broken(`${what} is ${nameOf(state)}, but its requester got no result`);
   }
 
-  /** Everybody whom former broadcasts must reach is back by now. They are sent until {@link fannedOut}. */
+  /**
+   * Call when all recipients of earlier broadcasts have had time to reconnect. These are sent until {@link fannedOut}.
+   */
   sessionsBack(): void {
     this.backAt = this.now;
     this.reachOnly(this.now);
   }
 
-  /** Broadcasts left by a former process have reached everybody who was attached all the time. */
+  /** Call when the broadcasts of a former process have reached all agents that stayed attached. */
   fannedOut(): void {
     if (this.backAt < Infinity) this.reachOnly(this.backAt);
     this.backAt = Infinity;
@@ -1009,7 +1012,7 @@ export class Ledger implements Observer {
     for (const { open } of this.stories.values()) open.clear();
   }
 
-  /** A broker of a cluster has ended. The others may still get what it has sent. */
+  /** Call when a broker of a cluster has stopped. The others may still receive what it has sent. */
   left(broker: string): void {
     for (const [session, known] of this.sessions) if (known.broker === broker) this.unseat(session, known);
     for (const story of this.stories.values()) {
@@ -1027,7 +1030,7 @@ export class Ledger implements Observer {
     for (const story of this.stories.values()) story.lastDelivery = 0;
   }
 
-  /** Nobody can say any more who was attached, and so whom broadcasts must reach. */
+  /** Call when it is no longer known who was attached, and so whom broadcasts must reach. */
   unsettled(): void {
     for (const story of this.stories.values()) story.reaches = [];
   }
@@ -1041,7 +1044,7 @@ export class Ledger implements Observer {
     for (const story of this.stories.values()) story.scattered ||= this.scattered.has(story.fields.to);
   }
 
-  /** The log has lost acknowledged records, so nothing is promised for what was said so far. */
+  /** Call when the log has lost acknowledged records, which voids the guarantees for everything so far. */
   lost(): void {
     this.forgot();
     this.done.clear();
@@ -1050,7 +1053,7 @@ export class Ledger implements Observer {
     for (const story of this.stories.values()) story.scattered = story.purgeAsked = true;
   }
 
-  /** A dead letter is put back into its mailbox. */
+  /** Call when a dead letter is redriven. */
   reviving(story: Story): void {
     story.revivals++;
     story.revivedAt = this.now;
@@ -1060,8 +1063,8 @@ export class Ledger implements Observer {
   }
 
   /**
-   * Tasks held by sessions that the broker has no reason to doubt, unless their clients have died and can't be told that
-   * their leases have ended.
+   * The tasks held by sessions that the broker has no reason to doubt, except those of dead clients that can't be
+   * notified that their leases have ended.
    */
   *sound(): Generator<string> {
     for (const [name, { connection }] of this.holdings)
@@ -1078,7 +1081,7 @@ export class Ledger implements Observer {
     }
   }
 
-  // ── Details ──────────────────────────────────────────────────────────────────────────────────
+  // Helpers
 
   private get now(): number {
     return this.options.clock.now();
@@ -1138,13 +1141,13 @@ function keyOf(to: string, id: string): string {
   return `${to}\n${id}`;
 }
 
-/** Returns `value`. @throws Broken if it is undefined. */
+/** Returns `value`. @throws InvariantViolation if it is undefined. */
 export function must<T>(value: T | undefined, promise: string): T {
   if (value === undefined) throw new Broken(promise);
   return value;
 }
 
-/** Whether the task was certainly not accepted. After UNAVAILABLE nobody knows. */
+/** Whether the task was certainly not accepted. After UNAVAILABLE the outcome is unknown. */
 function isDefinite({ code }: Refusal): boolean {
   return code !== 14;
 }

@@ -2,12 +2,12 @@ import type { Clock, Timer } from '../../../src/std/clock.ts';
 
 const NEVER: Timer = { cancel() {} };
 
-/** The clock of one process. When the process has died, nothing that it had planned happens. */
+/** The clock of one process. After the process has died, none of its timers fire. */
 export class Life implements Clock {
   over = false;
-  /** How much its wall clock is wrong, in milliseconds. */
+  /** The skew of its wall clock, in milliseconds. */
   skewMs = 0;
-  /** The same clock without that error. */
+  /** The same clock without the skew. */
   readonly steady: Clock = {
     now: () => this.clock.now(),
     elapsed: () => this.clock.elapsed(),
@@ -15,7 +15,7 @@ export class Life implements Clock {
     soon: (run) => this.soon(run),
   };
   private readonly clock: Clock;
-  /** What became due while the process slept. */
+  /** The callbacks that became due while the process was suspended. */
   private held: (() => void)[] | undefined;
 
   constructor(clock: Clock) {
@@ -50,7 +50,7 @@ export class Life implements Clock {
     this.clock.soon(() => this.live(run));
   }
 
-  /** The process dies. */
+  /** Kills the process. */
   end(): void {
     this.over = true;
   }
@@ -59,12 +59,12 @@ export class Life implements Clock {
     return this.held !== undefined;
   }
 
-  /** The process does nothing until {@link resume}, like one that is suspended or swapped out. */
+  /** Suspends the process until {@link resume}. */
   pause(): void {
     this.held ??= [];
   }
 
-  /** The process wakes, and does everything that became due. */
+  /** Resumes the process, and runs the callbacks that became due. */
   resume(): void {
     const held = this.held ?? [];
     this.held = undefined;

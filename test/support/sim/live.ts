@@ -1,4 +1,4 @@
-/** Runs seeds in a thread. Throws the first broken promise, with what led to it, and how to replay it. */
+/** Runs seeds in a thread. Throws the first violation, with the events that led to it and the command to replay it. */
 import { workerData } from 'node:worker_threads';
 import type { Order } from './seeds.ts';
 import type { Live } from './simulations.ts';
@@ -24,7 +24,7 @@ function story(seed: number): string {
   const lines: string[] = [];
   try {
     live(seed, (line) => lines.push(line));
-    return 'and in a second run it did not happen: the simulation is not deterministic';
+    return 'a second run passed: the simulation is not deterministic';
   } catch {
     return lines.slice(-LINES).join('\n');
   }

@@ -1,7 +1,7 @@
 import type { Sync } from '../../../src/log/file/segment-writer.ts';
 import type { SeededRandom } from '../random.ts';
 
-/** What a seed decides about a world in advance. */
+/** The parameters of a single-broker simulation, drawn from its seed. */
 export interface Plan {
   readonly shards: number;
   readonly log: 'file' | 'memory';
@@ -11,9 +11,9 @@ export interface Plan {
   readonly diskMs: number;
   readonly latencyMs: number;
   readonly clients: number;
-  /** Number of calls of the clock during which there are faults. */
+  /** Number of clock steps during which faults are injected. */
   readonly steps: number;
-  /** The probabilities of faults, per call of the clock. */
+  /** The probabilities of faults, per clock step. */
   readonly crash: number;
   readonly stop: number;
   readonly cut: number;

@@ -14,7 +14,7 @@ export function replace<Self, Args extends unknown[] = unknown[]>(
 ): Remove {
   const { prototype } = type;
   const before = Object.getOwnPropertyDescriptor(prototype, name);
-  if (!before) throw new Error(`there is no ${name} any more: plant the bug where it went`);
+  if (!before) throw new Error(`the class has no member ${name}; update the planted bug`);
   const method = (before.get ?? before.value) as Method;
   const planted = function (this: Self, ...args: Args): unknown {
     return instead(this, (...given) => method.apply(this, given as never[]), args);
@@ -26,7 +26,7 @@ export function replace<Self, Args extends unknown[] = unknown[]>(
   };
 }
 
-/** Combines several of these. */
+/** Combines several {@link Remove} functions. */
 export function together(...removes: readonly Remove[]): Remove {
   return () => removes.forEach((remove) => remove());
 }

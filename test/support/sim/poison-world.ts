@@ -9,7 +9,7 @@ import { watchDecisions } from './decisions.ts';
 import { Broken } from './ledger.ts';
 import { DAY_MS, WorkerWorld } from './worker-world.ts';
 
-/** What a seed decides. */
+/** The parameters that are drawn from the seed. */
 interface Plan {
   readonly shards: number;
   readonly mailboxes: readonly string[];
@@ -19,9 +19,9 @@ interface Plan {
   readonly poisons: number;
   /** The longest time that a task takes, in milliseconds. */
   readonly workMs: number;
-  /** About how long a poisonous one takes to kill its worker. */
+  /** About how long a poison task takes to crash its worker. */
   readonly killMs: number;
-  /** Whether machines die with their workers, so that nobody closes their connections. */
+  /** Whether workers crash without closing their connections, as when a machine dies. */
   readonly silent: boolean;
   /** The longest time between two tasks. */
   readonly pauseMs: number;
@@ -46,7 +46,7 @@ function draw(random: SeededRandom): Plan {
   };
 }
 
-/** A worker's process. Some tasks kill it. */
+/** A worker process that poison tasks crash. */
 class Fragile extends SimClient {
   private readonly poisoned: () => void;
 
@@ -61,9 +61,9 @@ class Fragile extends SimClient {
   }
 }
 
-/** A broker, and workers that die of some tasks and are started again. All other tasks must be done. */
+/** A broker, and workers that are restarted after poison tasks crash them. All other tasks must succeed. */
 export class PoisonWorld extends WorkerWorld<Plan> {
-  /** How many workers have died. */
+  /** How many workers have crashed. */
   deaths = 0;
   private readonly tasks: TaskFields[] = [];
 
@@ -71,7 +71,7 @@ export class PoisonWorld extends WorkerWorld<Plan> {
     super(seed, draw, trace);
   }
 
-  /** @throws Broken if a promise is broken. */
+  /** @throws InvariantViolation */
   run(): void {
     const { clock, random, plan } = this;
     watchDecisions((decision) => this.ledger.gave(decision));
@@ -83,7 +83,7 @@ export class PoisonWorld extends WorkerWorld<Plan> {
     }
     const end = clock.now() + DAY_MS;
     while (!this.isOver()) {
-      if (clock.now() > end) throw new Broken('after a day, not all is done');
+      if (clock.now() > end) throw new Broken('not all tasks have ended after a day');
       if (random.chance(plan.crash)) this.crash();
       clock.advance(1000);
       if (this.ledger.broken) throw this.ledger.broken;
@@ -91,7 +91,7 @@ export class PoisonWorld extends WorkerWorld<Plan> {
     for (const { id, to, type } of this.tasks) {
       const state = this.stateOf(to, id);
       if (state !== (type === 'poison' ? TaskState.DEAD : TaskState.SUCCEEDED))
-        throw new Broken(`${id}, ${type}, is in state ${state} after the deaths of ${this.deaths} workers`);
+        throw new Broken(`${id}, ${type}, is in state ${state} after ${this.deaths} worker crashes`);
     }
   }
 
@@ -101,7 +101,7 @@ export class PoisonWorld extends WorkerWorld<Plan> {
     return viewTask(broker, found!, id, mailbox, this.clock.now(), false).state ?? TaskState.UNSPECIFIED;
   }
 
-  // ── Workers ──────────────────────────────────────────────────────────────────────────────────
+  // Workers
 
   private startWorker(): void {
     const { clock, random, plan } = this;

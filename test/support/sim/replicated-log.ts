@@ -5,7 +5,7 @@ import type { Append, Extent, Fill, Log, LogReader, Reading, Subject } from '../
 import type { Clock, Timer } from '../../../src/std/clock.ts';
 import { HubError } from '../../../src/std/errors.ts';
 
-/** An append without an answer is undecided after this time, in milliseconds. */
+/** The outcome of an unacknowledged append is unknown after this time, in milliseconds. */
 const ANSWER_MS = 2000;
 const HEARTBEAT_MS = 1000;
 const SILENCE_MS = 2500;
@@ -32,7 +32,7 @@ interface Kept {
   readonly bytes: Uint8Array;
   readonly id: string;
   readonly at: number;
-  /** Tells apart records with the same sequence number, if the log has lost the first one. */
+  /** Distinguishes records with the same sequence number, if the log has lost the first one. */
   readonly stamp: number;
 }
 
@@ -65,7 +65,7 @@ export interface ReplicatedLogOptions {
 /** The streams that all brokers share, as the NATS servers keep them. */
 export class ReplicatedLog {
   readonly options: ReplicatedLogOptions;
-  /** Whether no server leads. Then nothing is stored or read. */
+  /** Whether the servers have no leader. Then nothing is stored or read. */
   leaderless = false;
   readonly #streams: Kind[];
   readonly #ends = new Set<ReplicatedLogEnd>();
@@ -131,8 +131,8 @@ export class ReplicatedLog {
   }
 
   /**
-   * The servers lose their power before a flush. Up to `most` records are gone, though they were acknowledged, and
-   * their sequence numbers are used again.
+   * Simulates a power failure before a flush. Up to `max` acknowledged records are lost, and their sequence numbers are
+   * reused.
    */
   lose(shard: number, most: number): void {
     const stream = this.#streams[shard]!;
@@ -148,12 +148,12 @@ export class ReplicatedLog {
   }
 }
 
-/** What is between a process and the servers. */
+/** The connection between a process and the servers. */
 export interface EndOptions {
   readonly broker: string;
   /** The clock of the servers, and of messages to them. */
   readonly clock: Clock;
-  /** The clock of the process. What arrives while it sleeps waits. */
+  /** The clock of the process. Messages that arrive while it is suspended wait. */
   readonly life: Clock;
   /** How long the next message takes, in milliseconds. */
   readonly delayMs: () => number;
@@ -172,7 +172,7 @@ class Way {
   #last = 0;
   #queue: (() => void)[] = [];
 
-  /** Delays are counted on `options.clock`; the messages arrive on `clock`, which may be that of a sleeping process. */
+  /** Delays are measured on `options.clock`. Messages arrive on `clock`, which may be that of a suspended process. */
   constructor(clock: Clock, options: EndOptions, open: () => boolean) {
     this.#clock = clock;
     this.#times = options.clock;
@@ -193,7 +193,7 @@ class Way {
     });
   }
 
-  /** Loses everything that is on its way. */
+  /** Drops all messages in flight. */
   drop(): void {
     this.#queue = [];
   }
@@ -209,12 +209,12 @@ interface Pending {
 /** One process's view of a {@link ReplicatedLog}. Behaves like `JetStreamLog`. */
 export class ReplicatedLogEnd implements Log {
   readonly durability = 'replicated';
-  /** Shorter than for NATS, so that the logs are cut often in a short story. */
+  /** Shorter than for NATS, so that the logs are truncated often in a short run. */
   readonly truncateEveryMs = 1000;
   readonly generation = '0123456789abcdef0123456789abcdef';
   readonly shards: number;
   readonly options: EndOptions;
-  /** Whether messages get lost in both directions, without anybody noticing. */
+  /** Whether messages are silently lost in both directions. */
   deaf = false;
   readonly #log: ReplicatedLog;
   readonly #streams: Stream[];
@@ -292,7 +292,9 @@ export class ReplicatedLogEnd implements Log {
     this.options.life.after(this.flushedMs, () => this.#purge(shard, cut, last));
   }
 
-  /** How long a cut is delayed, in milliseconds, so that the servers have flushed the records that it relies on. */
+  /**
+   * How long a truncation is delayed, in milliseconds, so that the servers have flushed the records that it relies on.
+   */
   get flushedMs(): number {
     return FLUSHED_MS;
   }
@@ -374,7 +376,7 @@ export class ReplicatedLogEnd implements Log {
     else clock.after(0, () => this.down(() => this.#settle(pending, undefined, verdict.sequence)));
   }
 
-  /** The append was refused. But if the last owner record is this very append, only its first answer was lost. */
+  /** Handles a fenced append. If the last owner record is this very append, only its first acknowledgement was lost. */
   #confirm(pending: Pending): void {
     const { shard, append } = pending;
     if (!this.#pending.has(pending)) return;
@@ -603,7 +605,9 @@ class EndReader implements Reading {
 }
 
 function undecided(why: string): HubError {
-  return new HubError('unavailable', `${why}; the append is undecided: retry it`, { retryAfterMs: 100 });
+  return new HubError('unavailable', `${why}; the outcome of the append is unknown: retry it`, {
+    retryAfterMs: 100,
+  });
 }
 
 function silent(): HubError {

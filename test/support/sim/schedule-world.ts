@@ -17,16 +17,16 @@ import type { Tap } from './shadows.ts';
 import { Shadows } from './shadows.ts';
 
 const GRACE_MS = 200;
-/** A run must be there so long after its time, unless the broker was away. */
+/** A run must exist this long after its due time, unless the broker was down. */
 const PATIENCE_MS = 1500;
 const CRONS = ['* * * * * *', '*/3 * * * * *', '*/20 * * * * *', '0 * * * * *'];
 
-/** What a seed decides. */
+/** The parameters that are drawn from the seed. */
 interface Plan {
   readonly shards: number;
   readonly schedules: number;
   readonly steps: number;
-  /** The longest time that an append is on its way to the log, in milliseconds. */
+  /** The maximum latency of an append, in milliseconds. */
   readonly wayMs: number;
   /** The probabilities of what may happen in a step. */
   readonly crash: number;
@@ -51,22 +51,22 @@ function draw(random: SeededRandom): Plan {
   };
 }
 
-/** A task that repeats, as the program knows it that has published it. */
+/** A schedule, as its publisher knows it. */
 interface Story {
   fields: Pick<TaskFields, 'id' | 'to'> & { readonly repeat: Repeat };
-  /** `asked`: to publish or to cancel it, without an answer so far. */
+  /** `asked` means that a publish or cancellation has not been acknowledged yet. */
   phase: 'asked' | 'lives' | 'gone';
   wanted: boolean;
-  /** Since when it repeats like this, if that is known. Older runs go on. */
+  /** Since when it has had these times, if that is known. Older runs continue. */
   since: number;
-  /** The latest time that was looked at, and whether its run is missing. */
+  /** The latest occurrence that was checked, and whether its run is missing. */
   due: number;
   missing: boolean;
-  /** Whether there was a run when it was looked at last. */
+  /** Whether it had a live run at the last check. */
   wasRunning: boolean;
 }
 
-/** A broker that dies again and again, and tasks that repeat all the same. */
+/** A broker that crashes repeatedly, and schedules that must run nevertheless. */
 export class ScheduleWorld implements Tap {
   private readonly clock: VirtualClock;
   private readonly random: SeededRandom;
@@ -77,7 +77,7 @@ export class ScheduleWorld implements Tap {
   private readonly stories: Story[] = [];
   /** The order of each run by its id. */
   private readonly runs = new Map<string, number>();
-  /** Schedules with a run whose end was decided, but not in the log, when they were looked at last. */
+  /** Schedules with a run whose end was uncommitted at the last check. */
   private readonly ending = new Set<string>();
   private process!: Process;
   private readyAt = Infinity;
@@ -95,7 +95,7 @@ export class ScheduleWorld implements Tap {
     this.boot();
   }
 
-  /** @throws Broken if a promise is broken. */
+  /** @throws InvariantViolation */
   run(): void {
     const { clock, random, plan, stories } = this;
     for (let index = 0; index < plan.schedules; index++) stories.push(this.begin(`s${index}`));
@@ -115,7 +115,7 @@ export class ScheduleWorld implements Tap {
     return this.process.broker!.owners.filter(({ serving }) => serving);
   }
 
-  // ── What is promised ─────────────────────────────────────────────────────────────────────────
+  // Invariants
 
   private check(): void {
     const live = new Map<string, string[]>();
@@ -138,7 +138,7 @@ export class ScheduleWorld implements Tap {
       const schedules = all.filter((one) => one === id).length;
       const runs = all.length - schedules;
       const recent = all.filter((one) => Date.parse(one.split('@')[1] ?? '') >= story.since).length;
-      if (schedules > 1 || recent > 1) throw new Broken(`there are two: ${all.join()}`);
+      if (schedules > 1 || recent > 1) throw new Broken(`duplicate schedules or runs: ${all.join()}`);
       if (story.phase === 'lives' && schedules === 0) throw new Broken(`${id} does not repeat any more`);
       if (story.phase === 'gone' && schedules > 0) throw new Broken(`${id} was cancelled, and repeats`);
       if (story.phase === 'lives') this.inTime(story, runs > 0);
@@ -153,7 +153,7 @@ export class ScheduleWorld implements Tap {
     this.runs.set(id, order);
   }
 
-  /** There is a run for the last time, unless another one had not ended then. */
+  /** Checks that the last occurrence has a run, unless an earlier run was live then. */
   private inTime(story: Story, isRunning: boolean): void {
     const { fields, due } = story;
     const now = this.clock.now();
@@ -163,10 +163,10 @@ export class ScheduleWorld implements Tap {
     const name = new Date(story.due).toISOString().slice(0, 19);
     if (isRunning || this.runs.has(`${fields.id}@${name}Z`)) story.missing = false;
     if (story.missing && now - Math.max(this.readyAt, story.due) > PATIENCE_MS)
-      throw new Broken(`${fields.id} was due at ${name}, and nothing has happened`);
+      throw new Broken(`${fields.id} was due at ${name}, but has no run`);
   }
 
-  // ── What programs do ─────────────────────────────────────────────────────────────────────────
+  // Clients
 
   private begin(id: string, to = `worker${this.random.below(4)}`): Story {
     const cron = CRONS[this.random.below(CRONS.length)]!;
@@ -182,7 +182,7 @@ export class ScheduleWorld implements Tap {
     };
   }
 
-  /** Cancels what repeats, gives it other times, or begins again. */
+  /** Cancels a schedule, changes its times, or publishes it again. */
   private change(story: Story): void {
     if (story.phase === 'asked') return;
     const { fields, wanted, since } = story;
@@ -193,7 +193,7 @@ export class ScheduleWorld implements Tap {
     if (wanted && story.fields.repeat.cron === fields.repeat.cron) story.since = since;
   }
 
-  /** Asks again for what was not answered. */
+  /** Repeats an unacknowledged publish or cancellation. */
   private ask(story: Story): void {
     const { id, to } = story.fields;
     this.trace(`${id} is ${story.wanted ? 'published' : 'cancelled'}`);
@@ -230,7 +230,7 @@ export class ScheduleWorld implements Tap {
     });
   }
 
-  /** Ends runs in every way that there is. */
+  /** Ends runs in every possible way. */
   private work(owner: Owner): void {
     const { random, plan, clock } = this;
     const { tasks } = owner.state;
@@ -244,7 +244,7 @@ export class ScheduleWorld implements Tap {
     }
   }
 
-  // ── The broker ───────────────────────────────────────────────────────────────────────────────
+  // The broker
 
   private crash(): void {
     const { clock, random } = this;

@@ -5,7 +5,7 @@ import { SIMULATIONS } from './simulations.ts';
 
 const TIMEOUT_MS = 600_000;
 
-/** What a thread of `live.ts` has to do. */
+/** The job of a thread that runs `live.ts`. */
 export interface Order {
   readonly simulation: keyof typeof SIMULATIONS;
   readonly seeds: readonly number[];
@@ -22,13 +22,13 @@ export function simulate(simulation: Order['simulation'], part = 1, parts = 1): 
   const [from, to] = SEED === undefined ? rangeOf(SEEDS) : [Number(SEED), Number(SEED)];
   const isMine = (seed: number): boolean => seed % parts === part - 1;
   describe(who, () => {
-    if (from === to && !isMine(from)) return test.skip(`keep their promises (seed ${from})`, () => {});
+    if (from === to && !isMine(from)) return test.skip(`all invariants hold (seed ${from})`, () => {});
     for (let first = from; first <= to; first += chunk) {
       const last = Math.min(to, first + chunk - 1);
       const name = first === last ? `seed ${first}` : `seeds ${first} to ${last}, part ${part} of ${parts}`;
       const all = Array.from({ length: last - first + 1 }, (_, index) => first + index);
       const order = { simulation, seeds: all.filter(isMine) };
-      test(`keep their promises (${name})`, () => live(order), TIMEOUT_MS);
+      test(`all invariants hold (${name})`, () => live(order), TIMEOUT_MS);
     }
   });
 }

@@ -19,7 +19,7 @@ interface Stored {
   readonly bytes: Uint8Array;
 }
 
-/** A shard as it would be if its broker had never died, and its log had never been cut. It gets every record once. */
+/** The reference state of a shard: as if its broker had never crashed and its log had never been truncated. */
 class Shadow {
   readonly state: ShardState;
   readonly records = new Map<number, Stored>();
@@ -33,7 +33,7 @@ class Shadow {
     this.applier.live(IGNORED);
   }
 
-  /** A reader of the log has received this record. */
+  /** Call when a reader of the log has received this record. */
   record(sequence: number, subject: Subject, bytes: Uint8Array): void {
     const last = this.state.sequence;
     if (sequence > last + 1)
@@ -49,7 +49,7 @@ class Shadow {
   }
 }
 
-/** Checks that a broker's state is what follows from its log, at any time, and wherever the log begins. */
+/** Checks that a broker's state matches its log, at any time and wherever the log begins. */
 export class Shadows {
   private readonly shadows: Shadow[];
   private readonly shards: number;
@@ -99,7 +99,7 @@ export class Shadows {
       const wrong = difference(snapshot(shadow), has);
       if (wrong !== undefined)
         throw new Broken(
-          `shard ${shard} at ${sequence}: - what its log says, + what the broker has\n${wrong}`,
+          `shard ${shard} at ${sequence}: - the reference state, + the broker's state\n${wrong}`,
         );
     }
     if (first > sequence + 1) return;
@@ -108,7 +108,7 @@ export class Shadows {
     const wrong = difference(has, snapshot(replayed));
     if (wrong !== undefined)
       throw new Broken(
-        `shard ${shard} from ${first} to ${sequence}: - before the cut, + after a replay\n${wrong}`,
+        `shard ${shard} from ${first} to ${sequence}: - the broker's state, + after a replay\n${wrong}`,
       );
   }
 
@@ -131,9 +131,9 @@ export interface Tap {
   record(shard: number, sequence: number, subject: Subject, bytes: Uint8Array): void;
   /** The broker has applied a record. */
   applied(shard: number): void;
-  /** The broker has everything that was there when it began to read. */
+  /** The broker has applied all records that existed when it began to read. */
   caughtUp(shard: number): void;
-  /** How long the next append is on its way to the log, in milliseconds, and whether it gets lost. */
+  /** The latency of the next append, in milliseconds, and whether it gets lost. */
   way(): { readonly ms: number; readonly lost: boolean };
 }
 

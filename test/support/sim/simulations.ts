@@ -1,25 +1,24 @@
 import type { ClusterPlan, Fault } from './cluster-plan.ts';
 import { FAULTS } from './cluster-plan.ts';
 
-/** Runs one seed. `trace` gets a line for everything that happens. @throws Broken if a promise is broken. */
+/** Runs one seed. `trace` gets a line for every event. @throws InvariantViolation */
 export type Live = (seed: number, trace?: (line: string) => void) => void;
 
-/** A kind of world that is run with many seeds. */
+/** A simulation that is run with many seeds. */
 export interface Simulation {
-  /** Who must keep their promises, for the names of the tests. */
+  /** The title of its tests. */
   readonly who: string;
   /** How many seeds are run by default. */
   readonly usual: number;
   /** How many seeds make up one test: few enough to show progress, and enough to keep the list short. */
   readonly chunk: number;
-  /** Loads it. */
   readonly load: () => Promise<Live>;
 }
 
 /** All simulations. The names of their test files begin with these names. */
 export const SIMULATIONS = {
   worlds: {
-    who: 'a broker, its disk and its clients, in trouble of every kind',
+    who: 'one broker with faults of its process, disk and clients',
     usual: 2000,
     chunk: 2000,
     load: async () => {
@@ -28,31 +27,31 @@ export const SIMULATIONS = {
     },
   },
   clusters: {
-    who: 'brokers that share a log, and their clients, in trouble of every kind',
+    who: 'a cluster with faults of every kind',
     usual: 2000,
     chunk: 2000,
     load: () => clusters({}),
   },
   'full-logs': {
-    who: 'brokers whose logs have filled up while nobody worked, and which settle all that is in them once somebody does,',
+    who: 'a cluster whose logs fill up before any worker attaches',
     usual: 50,
     chunk: 50,
     load: () => clusters({ heaps: true }),
   },
   'lost-tails': {
-    who: 'clusters whose servers lose power before they flush, and which keep all that they accept from then on,',
+    who: 'a cluster whose NATS servers lose unflushed records',
     usual: 50,
     chunk: 50,
     load: () => clusters({ plan: { faultMs: 300, weights: LOSSES } }),
   },
   duplicates: {
-    who: 'clusters with faults, whose acks say which tasks are duplicates,',
+    who: 'a cluster with faults, whose acks report duplicates',
     usual: 50,
     chunk: 50,
     load: () => clusters({ plan: { checksDuplicates: true } }),
   },
   throttles: {
-    who: 'a broker with a throttle, whose workers are slow to stop after an abort,',
+    who: 'a throttled broker whose workers are slow to stop after an abort',
     usual: 100,
     chunk: 100,
     load: async () => {
@@ -61,7 +60,7 @@ export const SIMULATIONS = {
     },
   },
   poison: {
-    who: 'a broker whose workers die of some tasks, and do all others,',
+    who: 'a broker whose workers crash on poison tasks',
     usual: 100,
     chunk: 100,
     load: async () => {
@@ -70,13 +69,13 @@ export const SIMULATIONS = {
     },
   },
   watched: {
-    who: 'a broker in trouble of every kind, whose mailboxes are watched, and to which the same happens as to one alone,',
+    who: 'a broker with faults that must behave the same when its mailboxes are watched',
     usual: 50,
     chunk: 50,
     load: async () => (await import('./watched-world.ts')).runWatched,
   },
   schedules: {
-    who: 'a broker that dies again and again, and its tasks that repeat,',
+    who: 'a broker with schedules that crashes repeatedly',
     usual: 50,
     chunk: 50,
     load: async () => {

@@ -3,8 +3,8 @@ import type { ShardState } from '../../../src/core/shard/state.ts';
 import { NONE, State } from '../../../src/core/shard/task-table.ts';
 
 /**
- * Everything in a shard's state that follows from its log, as sorted lines of text. Two states from the same log have
- * the same lines, whatever internal numbers they use.
+ * All state of a shard that is derived from its log, as sorted lines of text. Two states from the same log have the
+ * same lines, whatever internal ids they use.
  */
 export function snapshot(state: ShardState): string[] {
   const { tasks, mailboxes, types, sessions, batches, deaths, dedup, outbox, awaiting } = state;

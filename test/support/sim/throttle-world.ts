@@ -12,7 +12,7 @@ const ABORT_GRACE_MS = 10_000;
 /** The longest time for a message to pass between a worker and the broker and take effect, in milliseconds. */
 const LAG_MS = 100;
 
-/** What a seed decides. */
+/** The parameters that are drawn from the seed. */
 interface Plan {
   readonly shards: number;
   readonly throttles: Throttles;
@@ -86,7 +86,7 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
     super(seed, draw, trace);
   }
 
-  /** @throws Broken if a promise is broken. */
+  /** @throws InvariantViolation */
   run(): void {
     const { clock, random, plan } = this;
     watchDecisions((decision) => this.ledger.gave(decision));

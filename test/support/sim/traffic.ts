@@ -5,7 +5,7 @@ import type { Composed, Subscription, Temper } from './client.ts';
 import type { Ledger, Story } from './ledger.ts';
 
 const AGENTS = ['ann', 'bob', 'cid', 'dee'];
-/** An agent whose workers take only some types, so that its tasks overtake each other. */
+/** An agent whose workers accept only some types, so that its tasks overtake each other. */
 const PICKY = 'dee';
 export const CAPABILITIES: readonly string[] = ['ocr', 'sum'];
 const REQUESTERS = ['eve', 'fay'];
@@ -20,9 +20,9 @@ export interface TrafficOptions {
   readonly clock: Clock;
   readonly random: SeededRandom;
   readonly ledger: Ledger;
-  /** By what factor everything is slower than in the smallest world. */
+  /** How many times slower everything is than in the single-broker simulation. */
   readonly pace: number;
-  /** Whether tasks are large, and nobody works on them. */
+  /** Whether tasks are large, and no client works on them. */
   readonly heaps?: boolean;
   /** Whether some tasks repeat. */
   readonly repeats?: boolean;
@@ -73,7 +73,7 @@ export class Traffic {
     };
     if (this.options.repeats && named && !everybody && this.tasks % 16 === 0)
       return { fields: { ...fields, deadlineMs: 0, notBeforeMs: 0, repeat: EVERY_SECOND }, nonce };
-    // Half of those with a time say for how long, too, and that counts.
+    // Half of the tasks with an absolute time also have a relative one, which takes precedence.
     const delayMs = fields.notBeforeMs % 2 === 1 ? Math.ceil((fields.notBeforeMs - now) / 2) : 0;
     const ttlMs = fields.deadlineMs % 2 === 1 ? Math.ceil((fields.deadlineMs - now) / 2) : 0;
     return { fields: { ...fields, delayMs, ttlMs }, nonce };

@@ -5,13 +5,13 @@ import { Broken } from './ledger.ts';
 import { MAILBOXES } from './traffic.ts';
 import { World } from './world.ts';
 
-/** How many steps there are from one look to the next. */
+/** Number of steps between two reads of the watch buffers. */
 const PAUSE = 20;
 
 /**
- * Runs a world twice, the second time with somebody who watches all mailboxes.
+ * Runs a seed twice, the second time with all mailboxes watched.
  *
- * @throws Broken if a promise is broken, or anything happens in another way than in the first run.
+ * @throws InvariantViolation also if the second run differs from the first.
  */
 export function runWatched(seed: number, trace: (line: string) => void = () => {}): void {
   const alone: string[] = [];
@@ -25,7 +25,7 @@ export function runWatched(seed: number, trace: (line: string) => void = () => {
   const first = watched.findIndex((line, at) => line !== alone[at]);
   for (const line of watched.slice(0, first + 1)) trace(line);
   if (first >= 0 || watched.length !== alone.length)
-    throw new Broken(`without anybody who watches, this would have happened:\n${alone[first]}`);
+    throw new Broken(`the run without watchers had this event instead:\n${alone[first]}`);
 }
 
 function look({ recorder }: Owner): void {

@@ -37,13 +37,13 @@ const MAX_ATTEMPTS = 3;
 const BACKOFF = { backoffInitialMs: 10, backoffMaxMs: 60 };
 const KNOWN_IDS = 65_536;
 const LONG_MS = 3_600_000;
-/** Virtual time in which a world without faults must come to rest. */
+/** The virtual time in which a simulation without faults must converge. */
 const PATIENCE_MS = 15_000;
 
 /** How far the clock may be off, in milliseconds. */
 const SKEW_MS = 300;
 
-/** More calls than this at the same moment are taken for an endless loop. */
+/** More callbacks than this at one instant count as a livelock. */
 const BUSY = 50_000;
 
 /** Options that a seed does not decide. */
@@ -54,7 +54,7 @@ export interface WorldOptions {
   readonly stepped?: (owners: readonly Owner[]) => void;
 }
 
-/** A broker, its disk, its clients, and all their faults, from one seed. */
+/** A deterministic simulation of one broker with its disk, its clients and faults. */
 export class World implements Surroundings, Tap {
   readonly clock: VirtualClock;
   readonly random: SeededRandom;
@@ -71,7 +71,7 @@ export class World implements Surroundings, Tap {
   private process: Process | undefined;
   private readonly traffic: Traffic;
   private records = 0;
-  /** Number of calls at the current moment. */
+  /** Number of callbacks at the current instant. */
   private calls = 0;
   private failure: Error | undefined;
 
@@ -110,7 +110,7 @@ export class World implements Surroundings, Tap {
     return this.plan.sync === 'always' ? 'synced' : 'stored';
   }
 
-  /** Runs everything, from the first publish to the last check. @throws Broken if a promise is broken. */
+  /** Runs the simulation, from the first publish to the last check. @throws InvariantViolation */
   run(): void {
     watchDecisions((decision) => this.ledger.gave(decision));
     this.trouble();
@@ -119,7 +119,7 @@ export class World implements Surroundings, Tap {
     this.fade();
   }
 
-  // ── Trouble ──────────────────────────────────────────────────────────────────────────────────
+  // Fault injection
 
   private trouble(): void {
     const { plan, random } = this;
@@ -143,7 +143,7 @@ export class World implements Surroundings, Tap {
     const before = clock.now();
     clock.step();
     this.calls = clock.now() > before ? 0 : this.calls + 1;
-    if (this.calls > BUSY) throw new Broken('somebody turns in circles: time does not go on');
+    if (this.calls > BUSY) throw new Broken('livelock: time does not advance');
     const broken = this.failure ?? this.ledger.broken;
     if (broken !== undefined) throw broken;
     this.options.stepped?.(this.owners);
@@ -230,8 +230,7 @@ export class World implements Surroundings, Tap {
         batchTasks: 100,
       },
       open: (life, done) => this.openLog(life, done),
-      // Broadcasts that a former process has left wait until all sessions may be back, which is checked at this
-      // interval.
+      // Broadcasts of a former process wait until all sessions may have reconnected, which is checked at this interval.
       ready: (life) => {
         life.after(plan.graceMs, () => this.ledger.sessionsBack());
         life.after(2 * plan.graceMs, () => this.ledger.fannedOut());
@@ -282,7 +281,7 @@ export class World implements Surroundings, Tap {
     client.die();
   }
 
-  /** The wall clock of the broker's machine is set forward or back. */
+  /** Sets the wall clock of the broker's machine forward or back. */
   private turnClock(): void {
     const { process, random } = this;
     const skew = (random.float() * 2 - 1) * SKEW_MS;
@@ -307,7 +306,7 @@ export class World implements Surroundings, Tap {
     this.disk.failNext(operation, code);
   }
 
-  /** Purges or revives dead letters, as an administrator would. */
+  /** Purges or redrives dead letters, as an administrator would. */
   private administer(): void {
     const { random } = this;
     if (!this.process?.ready) return;
@@ -330,7 +329,7 @@ export class World implements Surroundings, Tap {
     return id.startsWith('t') ? this.ledger.find(mailbox, id) : undefined;
   }
 
-  // ── What the broker reads ────────────────────────────────────────────────────────────────────
+  // Invariants of the log
 
   record(shard: number, sequence: number, subject: Subject, bytes: Uint8Array): void {
     this.shadows.record(shard, sequence, subject, bytes);
@@ -365,7 +364,7 @@ export class World implements Surroundings, Tap {
     return this.process?.broker?.owners ?? [];
   }
 
-  // ── What clients find around them ────────────────────────────────────────────────────────────
+  // The environment of clients
 
   dial(client: SimClient): SimConnection | undefined {
     const { clock, random, plan, ledger } = this;
@@ -432,7 +431,7 @@ export class World implements Surroundings, Tap {
     return { state: state!, result: resultOf(found) };
   }
 
-  /** A unary call. The request and its answer take some time, or get lost. */
+  /** A unary call. The request and its response take some time, or get lost. */
   private call(run: (answer: (then: () => void) => void) => void): void {
     const { random, clock, plan } = this;
     clock.after(random.float() * plan.latencyMs, () => {
@@ -445,11 +444,11 @@ export class World implements Surroundings, Tap {
     });
   }
 
-  // ── Peace ────────────────────────────────────────────────────────────────────────────────────
+  // Convergence
 
-  /** Ends all faults. Now everything must come to its end. */
+  /** Stops all faults, and runs until all tasks have ended. */
   private heal(): void {
-    this.trace(() => '*** peace');
+    this.trace(() => '*** faults stop');
     this.calm = true;
     this.until('the broker serves', () => this.process?.ready === true);
     const all = [...MAILBOXES, ...REPLIES];
@@ -459,7 +458,7 @@ export class World implements Surroundings, Tap {
     for (const client of this.clients) {
       if (!client.alive) continue;
       client.finish();
-      // Results for a session wait for it as long as it lives.
+      // Results for a session wait for it as long as it is alive.
       for (const mailbox of REPLIES) {
         if (!client.serves(mailbox)) client.attach({ mailbox, window: 4, types: [], listener: false });
       }
@@ -481,7 +480,7 @@ export class World implements Surroundings, Tap {
     const end = this.clock.now() + PATIENCE_MS;
     while (!done()) {
       for (let calls = this.random.below(30); calls >= 0; calls--) this.step();
-      if (this.clock.now() > end) throw new Broken(`it never happens that ${what}: ${this.restless()}`);
+      if (this.clock.now() > end) throw new Broken(`timed out waiting until ${what}: ${this.restless()}`);
     }
   }
 
@@ -497,7 +496,7 @@ export class World implements Surroundings, Tap {
     for (const owner of this.owners) {
       const { state, shard, journal } = owner;
       if (!journal.idle) why.push(`shard ${shard} has something to write`);
-      if (state.outbox.size > 0) why.push(`shard ${shard} has ${state.outbox.size} parcels`);
+      if (state.outbox.size > 0) why.push(`shard ${shard} has ${state.outbox.size} outbox messages`);
       for (const slot of state.tasks.slots()) {
         if (state.tasks.state[slot] === State.dead) continue;
         const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
@@ -509,14 +508,14 @@ export class World implements Surroundings, Tap {
     return why.slice(0, 6).join('; ');
   }
 
-  /** Checks the promises for everything that the broker was ever asked to do. */
+  /** Checks the guarantees for every task that was ever published. */
   private reckon(): void {
     const { ledger, process } = this;
     const broker = process!.broker!;
-    for (const name of ledger.sound()) throw new Broken(`${name} is held, and all is done`);
+    for (const name of ledger.sound()) throw new Broken(`${name} is still leased after all tasks have ended`);
     for (const session of process!.sessions()) {
       const { inFlightLeases: left } = session;
-      if (left !== 0) throw new Broken(`${session.session} counts ${left} leases, and all is done`);
+      if (left !== 0) throw new Broken(`${session.session} counts ${left} leases after all tasks have ended`);
     }
     for (const story of ledger.stories.values()) {
       if (story.fields.to === '*') ledger.closeBroadcast(story);
@@ -525,7 +524,7 @@ export class World implements Surroundings, Tap {
     }
   }
 
-  /** Checks that nothing stays for ever: neither dead letters nor the records of ended tasks. */
+  /** Checks that neither dead letters nor the records of ended tasks stay forever. */
   private fade(): void {
     const { plan } = this;
     if (plan.shortRetention) {
@@ -545,7 +544,7 @@ export class World implements Surroundings, Tap {
     this.until('the broker serves again', () => this.atRest());
   }
 
-  // ── Details ──────────────────────────────────────────────────────────────────────────────────
+  // Helpers
 
   private get logger(): Logger {
     const log = (fields: object, message: string): void =>

@@ -18,7 +18,7 @@ function upkeepsOf(clock: VirtualClock, turned: () => void): MaintenanceSchedule
   });
 }
 
-test('every shard has its turn in the time of a round', () => {
+test('each shard gets one maintenance step per interval', () => {
   const clock = new VirtualClock();
   let turns = 0;
   upkeepsOf(clock, () => turns++).start();
@@ -26,7 +26,7 @@ test('every shard has its turn in the time of a round', () => {
   expect(turns).toBe(3 * 4);
 });
 
-test('a broker that ends in the middle of a round begins no other turn', () => {
+test('no further step is scheduled after a stop in the middle of a step', () => {
   const clock = new VirtualClock();
   const upkeeps = upkeepsOf(clock, () => upkeeps.stop());
   upkeeps.start();

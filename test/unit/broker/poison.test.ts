@@ -5,7 +5,7 @@ import type { SimBroker, SimClient } from '../../support/sim-brokers.ts';
 import { SimBrokers } from '../../support/sim-brokers.ts';
 
 const STEP_MS = 100;
-/** How long a task takes, in milliseconds. It is always there when the poison kills. */
+/** How long an innocent task takes, in milliseconds: long enough to be running whenever the poison crashes a worker. */
 const WORK_MS = 20_000;
 
 interface Task {
@@ -13,7 +13,7 @@ interface Task {
   readonly to: string;
 }
 
-/** Three brokers with a mailbox each, and workers at the first one that take tasks from all three. */
+/** Three brokers with a mailbox each, and workers at the first broker that serve all three mailboxes. */
 class Scene {
   readonly world = new SimBrokers(12);
   readonly mailboxes: readonly string[];
@@ -33,7 +33,7 @@ class Scene {
     this.world.clock.advance(STEP_MS);
   }
 
-  /** Whether the task is done, or dead. */
+  /** Whether the task has ended without a dead letter. */
   isDone({ id, to }: Task): boolean {
     const found = findTaskIn([this.world.ownerOf(to).broker.ownerOf(to)!], to, id)!;
     return !('slot' in found);
@@ -44,7 +44,7 @@ class Scene {
     return 'slot' in found && stateOf(found.owner, found.slot, this.world.clock.now()) === TaskState.DEAD;
   }
 
-  /** Starts a worker, which works until it gets the poison, or `enough`. */
+  /** Runs a worker until it receives the poison task, or until `enough`. */
   work(enough: () => boolean): void {
     const { clock } = this.world;
     const attach = this.mailboxes.map((mailbox, index) => ({ attachment: index + 1, mailbox, window: 100 }));
@@ -71,7 +71,7 @@ function hasPoison({ deliveries }: SimClient): boolean {
 }
 
 test.each([0, 1, 2])(
-  'a task that kills its workers takes none with it that they have from other brokers (%d)',
+  'a poison task at broker %d does not get innocent tasks from other brokers dead-lettered',
   (at) => {
     const scene = new Scene();
     const poison = { id: 'poison', to: scene.mailboxes[at]! };

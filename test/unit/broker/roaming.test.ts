@@ -26,7 +26,7 @@ function scene({ shards = 6 } = {}) {
   return { world, owner, edge, third, former, lease, resumed, attached };
 }
 
-/** Says what it holds as heartbeats do, more often than a broker takes for chance. */
+/** Sends heartbeats with these leases, more often than the broker tolerates a mismatch. */
 function beat(world: SimBrokers, client: SimClient, ...leases: Uint8Array[]): void {
   let hash = 0;
   for (const bytes of leases) {
@@ -40,9 +40,9 @@ function beat(world: SimBrokers, client: SimClient, ...leases: Uint8Array[]): vo
   }
 }
 
-describe('a session that goes on', () => {
+describe('resuming a session', () => {
   test.each(['owner', 'third', 'edge'] as const)(
-    'at the %s keeps its leases, and both sides count the same',
+    'a session that resumes at the %s keeps its leases, and both sides agree on them',
     (where) => {
       const scenery = scene();
       const { world, former, lease, attached } = scenery;
@@ -64,7 +64,7 @@ describe('a session that goes on', () => {
   );
 
   test.each(['owner', 'third', 'edge'] as const)(
-    'at the %s keeps leases of mailboxes that it is not attached to any more',
+    'a session that resumes at the %s keeps its leases in mailboxes from which it has detached',
     (where) => {
       const scenery = scene();
       const { world, former, lease, resumed } = scenery;
@@ -91,7 +91,7 @@ describe('a session that goes on', () => {
     ['edge', false],
     ['edge', true],
   ] as const)(
-    'at the %s after its grace keeps what nobody else has got, as the same attempt (another owner: %s)',
+    'a session that resumes at the %s after its grace period keeps an undelivered task as the same attempt (new owner: %s)',
     (where, moves) => {
       const scenery = scene();
       const { world, owner, third, former, lease, attached } = scenery;
@@ -113,7 +113,7 @@ describe('a session that goes on', () => {
     },
   );
 
-  test('after its grace has failed once if it says so at once, and hears of a cancel', () => {
+  test('a session that resumes after its grace period can fail a task once, and is notified of cancellations', () => {
     const world = new SimBrokers(1);
     const [broker] = world.start('a');
     const attach = [{ attachment: 1, mailbox: 'clerk', window: 10 }];
@@ -141,7 +141,7 @@ describe('a session that goes on', () => {
     expect(client.deliveries).toMatchObject([{ task: { id: 'fails' }, attempt: 2 }]);
   });
 
-  test('keeps its task if the log did not answer for so long that it does not say yet that the session was lost', () => {
+  test('a session keeps its task if it resumes before the log has committed its loss', () => {
     const world = new SimBrokers(1);
     const [broker] = world.start('a');
     const attach = [{ attachment: 1, mailbox: 'clerk', window: 10 }];
@@ -167,7 +167,7 @@ describe('a session that goes on', () => {
     expect(client.deliveries).toMatchObject([{ attempt: 2 }]);
   });
 
-  test('while its mailbox comes to its broker, and goes again, holds what it held', () => {
+  test('a session keeps its lease while the shard moves to its broker and away again', () => {
     const { world, owner, edge, third, former, lease } = scene();
     const shard = owner.broker.shardOf('clerk');
     for (const next of [edge, third]) {
@@ -186,7 +186,7 @@ describe('a session that goes on', () => {
     expect(former.deliveries).toHaveLength(1);
   });
 
-  test('at its former broker, while an owner there writes its last words, holds what it says', () => {
+  test('a session that returns to a broker during a hand-over holds the leases that it reports', () => {
     const world = new SimBrokers(6);
     world.start('a', 'b', 'c');
     const owner = world.ownerOf('clerk');
@@ -221,7 +221,7 @@ describe('a session that goes on', () => {
     expect(client.counted?.inFlight).toBe(0);
   });
 
-  test('at a broker that has heard nothing of it since a shard moved away goes on', () => {
+  test('a session can resume at a broker that has had no news of it since a shard moved away', () => {
     const { world, owner, edge, third, former, lease, attached } = scene();
     third.broker.cluster.move(owner.broker.shardOf('clerk'), third.broker.id, () => {});
     world.until(() => third.broker.ownerOf('clerk') !== undefined);
@@ -234,7 +234,7 @@ describe('a session that goes on', () => {
     expect(client.aborted).toEqual([]);
   });
 
-  test('at a broker that dies before it has told of that leaves its tasks to others', () => {
+  test('the tasks of a session are requeued if its new broker dies before reporting it', () => {
     const world = new SimBrokers(6);
     world.start('a', 'b', 'c');
     const former = world.ownerOf('clerk');
@@ -257,7 +257,7 @@ describe('a session that goes on', () => {
   });
 });
 
-test('a settlement that waited for an owner, and was taken by one that is replaced before it is written, is taken by the next', () => {
+test('a relayed settlement that a fenced local owner did not commit is applied by the next owner', () => {
   const { world, owner, edge, third, former, lease } = scene();
   const shard = owner.broker.shardOf('clerk');
   const { append } = world.log;
@@ -283,8 +283,8 @@ test('a settlement that waited for an owner, and was taken by one that is replac
   expect(former.settleAcks).toMatchObject([{ batch: 1n, refused: [] }]);
 });
 
-describe('a session without a connection, whose shard moves to another broker,', () => {
-  /** The shard of a worker moves after the worker has lost its connection. */
+describe('a disconnected session whose shard moves to another broker', () => {
+  /** Moves the shard of a worker after the worker has lost its connection. */
   function moved() {
     const world = new SimBrokers(6);
     world.start('a', 'b', 'c');
@@ -301,7 +301,7 @@ describe('a session without a connection, whose shard moves to another broker,',
     return { world, former, next, attach, worker, publish };
   }
 
-  test('gets no tasks, so that others can have them', () => {
+  test('a disconnected session gets no tasks from the new owner', () => {
     const { world, next, attach, publish } = moved();
     next.connect({ hello: { incarnation: 1 }, publish });
     world.clock.advance(100);
@@ -310,7 +310,7 @@ describe('a session without a connection, whose shard moves to another broker,',
     expect(other.deliveries).toMatchObject([{ attempt: 1 }]);
   });
 
-  test('gets tasks again when it is back', () => {
+  test('a session gets tasks from the new owner when it resumes', () => {
     const { world, former, next, attach, worker, publish } = moved();
     next.connect({ hello: { incarnation: 1 }, publish });
     const sessionId = worker.welcome!.sessionId;
@@ -320,7 +320,7 @@ describe('a session without a connection, whose shard moves to another broker,',
   });
 });
 
-test('what a worker hands back while its shard moves goes to others at once, and does not count as an attempt', () => {
+test('a task that a worker releases during a hand-over is redelivered at once, without counting as an attempt', () => {
   const world = new SimBrokers(6);
   world.start('a', 'b', 'c');
   const former = world.ownerOf('clerk');

@@ -5,7 +5,7 @@ import type { Claim, Cluster } from '../../../src/cluster/cluster.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import { VirtualClock } from '../../support/clock.ts';
 
-test('an owner ends as soon as another broker is known to serve its shard in a later epoch, not in a former one', () => {
+test('an owner stops when another broker claims its shard in a later epoch, and not in an earlier one', () => {
   let claim: Claim | undefined;
   const stops: (string | undefined)[] = [];
   const owner = {

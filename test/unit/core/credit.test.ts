@@ -4,8 +4,8 @@ import { CreditWindow } from '../../../src/core/credit.ts';
 
 const MINUTE = 60_000;
 
-describe('the credit window', () => {
-  test('is 10 before anything was observed', () => {
+describe('CreditWindow', () => {
+  test('the window is 10 before the first observation', () => {
     expect(new CreditWindow({ acknowledged: true }).window).toBe(10);
     expect(new CreditWindow({ acknowledged: false }).window).toBe(10);
   });
@@ -19,7 +19,7 @@ describe('the credit window', () => {
     [false, 500, 100],
     [false, 0, 10],
   ])(
-    'is what is in flight + 10, within bounds (acknowledged %j, %d → %d)',
+    'the window is the tasks in flight plus 10, within bounds (acknowledged %j, %d → %d)',
     (acknowledged, inFlight, window) => {
       const credit = new CreditWindow({ acknowledged });
       credit.observe(inFlight, 0);
@@ -27,14 +27,14 @@ describe('the credit window', () => {
     },
   );
 
-  test('keeps to its bound, but never below 5', () => {
+  test('the window respects its bound, but is never below 5', () => {
     const small = new CreditWindow({ acknowledged: true, bound: 7 });
     const tiny = new CreditWindow({ acknowledged: true, bound: 1 });
     for (const credit of [small, tiny]) credit.observe(1000, 0);
     expect([small.window, tiny.window]).toEqual([7, 5]);
   });
 
-  test('follows a change smoothly, by the time that has passed', () => {
+  test('the window follows a change with exponential smoothing over time', () => {
     const credit = new CreditWindow({ acknowledged: true, smoothingMs: 1000 });
     credit.observe(100, 0);
     credit.observe(200, 1000);
@@ -43,7 +43,7 @@ describe('the credit window', () => {
     expect(credit.window).toBe(210);
   });
 
-  test('does not care into how many observations the same time is cut', () => {
+  test('the window does not depend on how often it is sampled', () => {
     const once = new CreditWindow({ acknowledged: true });
     const often = new CreditWindow({ acknowledged: true });
     for (const credit of [once, often]) credit.observe(0, 0);
@@ -52,21 +52,21 @@ describe('the credit window', () => {
     expect(Math.abs(often.window - once.window)).toBeLessThanOrEqual(1);
   });
 
-  test('ignores a clock that goes back', () => {
+  test('the window ignores a clock that goes backwards', () => {
     const credit = new CreditWindow({ acknowledged: true });
     credit.observe(100, MINUTE);
     credit.observe(1000, 0);
     expect(credit.window).toBe(110);
   });
 
-  test('grows until a receiver, and not the window, sets the pace', () => {
+  test('the window grows until the receiver is the bottleneck', () => {
     const credit = new CreditWindow({ acknowledged: true });
     for (let second = 1; second <= 600; second++) credit.observe(Math.min(credit.window, 200), second * 1000);
     expect(credit.window).toBeGreaterThanOrEqual(200);
     expect(credit.window).toBeLessThanOrEqual(211);
   });
 
-  test('is always a whole number within its bounds', () => {
+  test('the window is always an integer within its bounds', () => {
     const amount = fc.double({ min: 0, max: 1e6, noNaN: true });
     const observation = fc.tuple(amount, fc.nat(10 * MINUTE));
     fc.assert(

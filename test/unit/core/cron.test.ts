@@ -5,7 +5,7 @@ import { checkRepeat, CronSchedule } from '../../../src/core/cron.ts';
 const berlin = (cron: string): Repeat => ({ cron, timeZone: 'Europe/Berlin' });
 const iso = (time: number): string => new Date(time).toISOString().slice(0, 16);
 
-/** The next times after `from`, which `last` must agree with. */
+/** The next occurrences after `from`. Also checks that `last` agrees with `next`. */
 function times(repeat: Repeat, from: string, count: number): string[] {
   const table = new CronSchedule(repeat);
   const found: number[] = [];
@@ -18,8 +18,8 @@ function times(repeat: Repeat, from: string, count: number): string[] {
   return found.map(iso);
 }
 
-describe('the times of a task that repeats', () => {
-  test('follow the clocks of its time zone', () => {
+describe('CronSchedule', () => {
+  test('occurrences follow the time zone of the schedule', () => {
     expect(times(berlin('0 7 * * *'), '2027-03-27T00:00Z', 2)).toEqual([
       '2027-03-27T06:00',
       '2027-03-28T05:00',
@@ -27,7 +27,7 @@ describe('the times of a task that repeats', () => {
     expect(times({ cron: '0 7 * * *', timeZone: '' }, '2027-03-27T12:00Z', 1)).toEqual(['2027-03-28T07:00']);
   });
 
-  test('leave out no day when clocks are set forward, and none comes twice when they are set back', () => {
+  test('daylight saving time neither skips nor repeats an occurrence', () => {
     expect(times(berlin('30 2 * * *'), '2027-03-27T12:00Z', 2)).toEqual([
       '2027-03-28T01:00',
       '2027-03-29T00:30',
@@ -38,7 +38,7 @@ describe('the times of a task that repeats', () => {
     ]);
   });
 
-  test('wait for 29 February', () => {
+  test('a schedule for 29 February occurs in leap years', () => {
     expect(times(berlin('0 12 29 2 *'), '2026-12-24T00:00Z', 2)).toEqual([
       '2028-02-29T11:00',
       '2032-02-29T11:00',
@@ -46,7 +46,7 @@ describe('the times of a task that repeats', () => {
   });
 });
 
-test('the first time is found wherever the year has just begun', () => {
+test('the first occurrence is found around New Year in any time zone', () => {
   const first = (cron: string, timeZone: string, now: string): string =>
     iso(checkRepeat({ cron, timeZone }, Date.parse(now), 'task.repeat'));
   expect(first('0 23 * * *', 'America/New_York', '2027-01-01T02:00Z')).toBe('2027-01-01T04:00');
@@ -64,7 +64,7 @@ test.each([
   ['0 0 30 2 *', 'UTC', 'cron', 'has no occurrence in the next ten years'],
   [`${'1,'.repeat(200)}1 * * * *`, 'UTC', 'cron', 'five fields'],
   ['0 7 * * *', 'Europe/Entenhausen', 'time_zone', 'Europe/Berlin'],
-])('%j in %s is refused, with the reason', (cron, timeZone, part, reason) => {
+])('the cron expression %j in %s is refused with a reason', (cron, timeZone, part, reason) => {
   const refused = expect.objectContaining({
     code: 'invalid',
     field: `task.repeat.${part}`,

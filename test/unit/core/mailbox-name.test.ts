@@ -25,7 +25,7 @@ function isGood(mailbox: string): boolean {
   }
 }
 
-describe('the shard of a mailbox', () => {
+describe('shardOf', () => {
   test.each([
     ['planner', 'planner'],
     ['planner@eu-west', 'planner@eu-west'],
@@ -45,12 +45,12 @@ describe('the shard of a mailbox', () => {
     ['', ''],
     ['reply:', ''],
     ['reply:#', ''],
-  ])('%s lives where %s lives', (mailbox, owner) => {
+  ])('the mailbox %s has the routing key and shard of %s', (mailbox, owner) => {
     expect(routingKey(mailbox)).toBe(owner);
     expect(shardOf(mailbox, 16)).toBe(shardOf(owner, 16));
   });
 
-  test('is FNV-1a-32 modulo the number of shards, for ever', () => {
+  test('the shard is FNV-1a-32 modulo the number of shards, which must never change', () => {
     expect(shardOf('foobar', 16)).toBe(0xbf9cf968 % 16);
     expect(shardOf('foobar', 1000)).toBe(0xbf9cf968 % 1000);
     expect(shardOf('reply:foobar#1', 1000)).toBe(0xbf9cf968 % 1000);
@@ -59,7 +59,7 @@ describe('the shard of a mailbox', () => {
   const part = fc.constantFrom('dead:', 'reply:', 'type:', '#', '@', 'planner', 'é🤖', 'd', 'r', ':');
   const mailboxes = fc.array(part, { maxLength: 8 }).map((parts) => parts.join(''));
 
-  test('is the same for text and for bytes, wherever they stand', () => {
+  test('a name has the same shard as a string and as bytes at any offset', () => {
     fc.assert(
       fc.property(mailboxes, fc.integer({ min: 1, max: 4096 }), (mailbox, shards) => {
         const bytes = utf8.encode(`#reply:${mailbox}#dead:`);
@@ -69,7 +69,7 @@ describe('the shard of a mailbox', () => {
     );
   });
 
-  test('is that of its home, and the home of a home is itself', () => {
+  test('a mailbox has the shard of its routing key, and routingKey is idempotent', () => {
     const owners = fc.array(part, { maxLength: 5 }).map((parts) => parts.join(''));
     const forms = fc.constantFrom('', 'dead:', 'reply:', 'dead:reply:');
     fc.assert(
@@ -84,7 +84,7 @@ describe('the shard of a mailbox', () => {
     );
   });
 
-  test('is spread evenly: no shard of 16 gets twice its share of numbered agents', () => {
+  test('no shard of 16 gets twice its share of numbered agents', () => {
     const load = new Array<number>(16).fill(0);
     for (let agent = 0; agent < 16_000; agent++) load[shardOf(`agents_${agent}`, 16)]! += 1;
     expect(Math.max(...load)).toBeLessThan(2000);
@@ -92,8 +92,8 @@ describe('the shard of a mailbox', () => {
   });
 });
 
-describe('a mailbox id', () => {
-  test('is read by its form', () => {
+describe('mailbox ids', () => {
+  test('a mailbox id is parsed by its form', () => {
     expect(parseMailbox('planner')).toEqual({ kind: 'agent', agent: 'planner' });
     expect(parseMailbox('type:ocr')).toEqual({ kind: 'capability', taskType: 'ocr' });
     expect(parseMailbox('reply:planner')).toEqual({ kind: 'reply', agent: 'planner', session: undefined });
@@ -102,7 +102,7 @@ describe('a mailbox id', () => {
     expect(parseMailbox('*')).toEqual({ kind: 'broadcast' });
   });
 
-  test('is read as it was built', () => {
+  test('parseMailbox inverts the functions that build mailbox ids', () => {
     expect(parseMailbox(replyMailbox('planner'))).toEqual(parseMailbox('reply:planner'));
     expect(parseMailbox(replyMailbox('planner', '7'))).toEqual(parseMailbox('reply:planner#7'));
     expect(parseMailbox(capabilityMailbox('ocr'))).toEqual({ kind: 'capability', taskType: 'ocr' });
@@ -133,7 +133,7 @@ describe('a mailbox id', () => {
     'dead:reply:type:ocr',
     '*',
     'Müller 🤖',
-  ])('%j is good', (id) => {
+  ])('%j is a valid mailbox id', (id) => {
     expect(() => checkMailbox(id, 'task.mailbox')).not.toThrow();
   });
 
@@ -158,24 +158,24 @@ describe('a mailbox id', () => {
     '\ude00a',
     'x'.repeat(257),
     'type:' + 'é'.repeat(129),
-  ])('%j is refused, naming the field', (id) => {
+  ])('the mailbox id %j is refused, naming the field', (id) => {
     expect(() => checkMailbox(id, 'task.mailbox')).toThrow(
       expect.objectContaining({ code: 'invalid', field: 'task.mailbox' }),
     );
   });
 
-  test('type: alone is not called empty, because whoever wrote it sees that it is not', () => {
+  test('the error for "type:" says that a capability is missing, not that the id is empty', () => {
     expect(() => checkMailbox('type:', 'task.to')).toThrow('task.to: a capability must follow "type:"');
   });
 
-  test('however deeply nested is refused without harm', () => {
+  test('a deeply nested mailbox id is refused without overflowing the stack', () => {
     const id = 'dead:'.repeat(1_000_000);
     expect(() => checkMailbox(id, 'mailbox')).toThrow(expect.objectContaining({ code: 'invalid' }));
     expect(routingKey(id)).toBe('');
   });
 });
 
-describe('an agent id', () => {
+describe('agent ids', () => {
   test.each([
     'planner',
     'a',
@@ -185,7 +185,7 @@ describe('an agent id', () => {
     '🤖'.repeat(64),
     '**',
     'typ:e',
-  ])('%j is good', (id) => {
+  ])('%j is a valid agent id', (id) => {
     expect(() => checkAgentId(id, 'agent.id')).not.toThrow();
   });
 
@@ -202,12 +202,12 @@ describe('an agent id', () => {
     ['type:ocr', 'type:'],
     ['reply:planner', 'reply:'],
     ['dead:planner', 'dead:'],
-  ])('is refused with the field and the reason (case %#)', (id, reason) => {
+  ])('an invalid agent id is refused with the field and the reason (case %#)', (id, reason) => {
     const refusal = { code: 'invalid', field: 'agent.id', message: expect.stringContaining(reason) };
     expect(() => checkAgentId(id, 'agent.id')).toThrow(expect.objectContaining(refusal));
   });
 
-  test('is accepted exactly when its UTF-8 has 1 to 256 bytes and no control characters', () => {
+  test('a name is accepted exactly when it has 1 to 256 bytes of UTF-8 and no control characters', () => {
     const unit = fc.constantFrom('a', 'é', '€', '🤖', '\u009f', '\u00a0', '\ud800', '\udfff', '\u001f', '~');
     const texts = fc.oneof(
       fc.string({ unit: 'binary' }),

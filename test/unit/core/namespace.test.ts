@@ -27,8 +27,8 @@ const namespaces = fc
   .oneof(fc.constant(''), fc.stringMatching(/^[a-z0-9]([a-z0-9._-]{0,8}[a-z0-9])?$/))
   .filter((name) => name === '' || isNamespace(name));
 
-describe('a name of a namespace', () => {
-  test('says its namespace, and is what it was without it', () => {
+describe('qualified names', () => {
+  test('a qualified name yields its namespace and its unqualified name', () => {
     fc.assert(
       fc.property(namespaces, mailboxes, (namespace, name) => {
         const inside = qualified(namespace, name);
@@ -38,7 +38,7 @@ describe('a name of a namespace', () => {
     );
   });
 
-  test('is never one of another namespace, or for another name', () => {
+  test('different namespaces or names never yield the same qualified name', () => {
     fc.assert(
       fc.property(namespaces, mailboxes, namespaces, mailboxes, (one, name, other, another) => {
         fc.pre(one !== other || name !== another);
@@ -48,7 +48,7 @@ describe('a name of a namespace', () => {
     );
   });
 
-  test('can be given by nobody', () => {
+  test('a qualified name is not valid as user input', () => {
     fc.assert(
       fc.property(namespaces, mailboxes, (namespace, name) => {
         fc.pre(namespace !== '');
@@ -57,11 +57,11 @@ describe('a name of a namespace', () => {
     );
   });
 
-  test('of the default namespace is what it always was', () => {
+  test('qualifying with the default namespace leaves a name unchanged', () => {
     fc.assert(fc.property(mailboxes, (name) => expect(qualified('', name)).toBe(name)));
   });
 
-  test('belongs to an agent or a capability as without it, and lives where that lives', () => {
+  test('qualifying a name preserves its kind and its routing key', () => {
     fc.assert(
       fc.property(namespaces, mailboxes, (namespace, name) => {
         fc.pre(name !== '*');
@@ -73,12 +73,12 @@ describe('a name of a namespace', () => {
     );
   });
 
-  test('keeps its region', () => {
+  test('qualifying a name preserves its region', () => {
     expect(regionOf(qualified('acme', 'planner@eu-west'))).toBe('eu-west');
   });
 });
 
-test('everybody of a namespace is somebody else than everybody of another', () => {
+test('each namespace has its own broadcast mailbox', () => {
   expect(isBroadcast(qualified('acme', '*'))).toBe(true);
   expect(isBroadcast('*')).toBe(true);
   expect(isBroadcast(qualified('acme', 'type:*'))).toBe(false);
@@ -87,13 +87,13 @@ test('everybody of a namespace is somebody else than everybody of another', () =
 });
 
 test.each(['', 'default', 'other', 'Acme', '-acme', 'a:b', 'a b', 'a'.repeat(64)])(
-  '%j is no namespace',
+  '%j is not a valid namespace',
   (name) => {
     expect(isNamespace(name)).toBe(false);
   },
 );
 
-test('placement rules go by names without their namespaces', () => {
+test('placement rules match names without their namespace', () => {
   const rules = {
     version: 1,
     defaultPool: 'default',

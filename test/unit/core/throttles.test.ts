@@ -16,23 +16,23 @@ describe('throttles', () => {
     ['billing', { running: 0, starts: [] }],
     ['planner', undefined],
     ['reply:billing', undefined],
-  ])('all that match %s count', (mailbox, pace) => {
+  ])('all throttles that match %s apply', (mailbox, pace) => {
     if (pace === undefined) expect(throttles.of(mailbox)).toBeUndefined();
     else expect(throttles.of(mailbox)).toMatchObject(pace);
   });
 
-  test('are the same for each part of a capability that is split, and in each namespace', () => {
+  test('a throttle applies to each partition of a capability, and in each namespace', () => {
     expect(throttles.of('type:gpt-4~3')).toMatchObject({ running: 5 });
     expect(throttles.of('blue\u001fbilling')).toMatchObject({ running: 0 });
   });
 
-  test('of an agent are not those of another one whose name only ends with a number', () => {
+  test("an agent's throttle does not apply to another agent whose name looks like a partition", () => {
     expect(throttles.of('billing~2')).toBeUndefined();
   });
 });
 
-describe('starts', () => {
-  test('never more than so many in any period, and no fewer than there may be', () => {
+describe('RateLimiter', () => {
+  test('a start is allowed exactly when the sliding window has room for it', () => {
     const pauses = fc.array(fc.integer({ min: 0, max: 40 }), { maxLength: 200 });
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 5 }), pauses, (most, pauses) => {

@@ -7,8 +7,8 @@ function ticketOf(count: number): { ticket: BatchAck; settled: (readonly Refused
   return { ticket: new BatchAck(count, ({ refused }) => settled.push(refused)), settled };
 }
 
-describe('the outcomes of a batch', () => {
-  test('are told once, when all are there', () => {
+describe('BatchAck', () => {
+  test('a batch is settled once, when all outcomes have arrived', () => {
     const { ticket, settled } = ticketOf(4);
     const error = new HubError('exhausted', 'full');
     ticket.done(2);
@@ -18,7 +18,7 @@ describe('the outcomes of a batch', () => {
     expect(settled).toEqual([[{ index: 3, error }]]);
   });
 
-  test('of an empty batch are there at once', () => {
+  test('an empty batch is settled at once', () => {
     expect(ticketOf(0).settled).toEqual([[]]);
   });
 });

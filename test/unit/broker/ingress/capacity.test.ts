@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import type { OccupancyOptions } from '../../../../src/broker/ingress/capacity.ts';
 import { CapacityTracker } from '../../../../src/broker/ingress/capacity.ts';
 
-/** Knows logs that are so full, in parts of their limit. */
+/** A tracker for logs that are filled to these multiples of their limit. */
 function filled(...logs: readonly number[]): CapacityTracker {
   const log = { fill: (shard: number) => ({ taken: logs[shard]! * 1000, limit: 1000 }) };
   return new CapacityTracker({ log } as unknown as OccupancyOptions);
@@ -15,7 +15,7 @@ test.each([
   [2.1, 2.1, true],
   [2.1, 2.2, true],
 ])(
-  'a log that is %d times full and one that is %d times full never both wait for the other to take results',
+  "logs at %d and %d times their limit never both refuse each other's results",
   (destination, source, takes) => {
     const logs = filled(destination, source);
     expect(logs.overflowing(0, 1) === undefined).toBe(takes);

@@ -21,7 +21,7 @@ function markOf(memory: () => number, held: number, members: readonly Partial<Me
   return { clock, mark, collected: () => collected };
 }
 
-test('a broker takes no tasks while its memory is above the mark, and takes them again', () => {
+test('a broker refuses tasks while its memory is above the watermark, and accepts them again below it', () => {
   let memory = MARK;
   const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
   mark.look();
@@ -43,7 +43,7 @@ test('a broker takes no tasks while its memory is above the mark, and takes them
   expect(mark.exceeded()).toBeUndefined();
 });
 
-test('a clock that was set back does not keep it from looking', () => {
+test('memory is still checked after the clock was set back', () => {
   let memory = 2 * MARK;
   const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
   mark.look();
@@ -56,7 +56,7 @@ test('a clock that was set back does not keep it from looking', () => {
   expect(mark.exceeded()).toBeUndefined();
 });
 
-test('garbage is collected now and then while it is above the mark, and never below', () => {
+test('garbage collection is forced periodically above the watermark, and never below it', () => {
   let memory = 2 * MARK;
   const { clock, mark, collected } = markOf(() => memory, 0, [{ id: 'a', pool: 'p' }]);
   for (let time = 0; time < 100; time++) {
@@ -78,7 +78,7 @@ test.each([
   [3, 301],
   [4, 201],
 ])(
-  'of %d brokers of a pool each keeps room for its part of what another one holds, in whole bytes',
+  "each of %d brokers in a pool reserves its share of another broker's memory, in whole bytes",
   (count, reserve) => {
     const members = Array.from({ length: count }, (_, index) => ({ id: 'abcd'[index]!, pool: 'p' }));
     const { mark } = markOf(() => 600, 601, [...members, { id: 'x', pool: 'q' }]);

@@ -9,7 +9,7 @@ import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 const GRACE = 1000;
 
-/** A session that notes what it gets. */
+/** A session that records its deliveries. */
 function sinkOf(session: string, got: string[]): Sink {
   return {
     session,
@@ -25,7 +25,7 @@ function sinkOf(session: string, got: string[]): Sink {
   };
 }
 
-/** The sessions of two agents attach. Returns what they get, in order of their names. */
+/** Attaches the sessions of two agents. Returns the list that records their deliveries. */
 function attachAll(owner: Owner, now: number): string[] {
   const got: string[] = [];
   const spec = { number: 1, listener: false, types: new Set(''), taskIds: new Set(''), agent: '' };
@@ -39,14 +39,14 @@ function attachAll(owner: Owner, now: number): string[] {
   return got;
 }
 
-test('a broadcast that was acknowledged before the broker died reaches those who come back', () => {
+test('a broadcast that was acknowledged before a crash reaches the sessions that reconnect', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const bytes = taskRecord(clock.now(), taskBytes({ id: 'b', to: '*', payload: 'hello' }));
   log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
   clock.advance(100);
 
-  // Another shard takes longer.
+  // Another shard delays the start of the broker.
   const readyAt = clock.now() + 2.5 * GRACE;
   const owner = new Owner(
     ownerOptions({ clock, log, graceMs: GRACE, strangersUntil: () => readyAt + GRACE }),
@@ -59,7 +59,7 @@ test('a broadcast that was acknowledged before the broker died reaches those who
   expect(got.sort()).toEqual(['000000000000000a hello', '000000000000000b hello']);
 });
 
-test('a broadcast that comes while sessions tell a new owner where they are attached reaches them, too', () => {
+test('a broadcast that arrives during a takeover reaches the sessions that are still attaching', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const owner = new Owner(ownerOptions({ clock, log }));
@@ -75,7 +75,7 @@ test('a broadcast that comes while sessions tell a new owner where they are atta
   expect(got.sort()).toEqual(['000000000000000a hello', '000000000000000b hello']);
 });
 
-test('a broadcast reaches each agent of its own namespace that somebody works for, and nobody else', () => {
+test('a broadcast reaches only the attached agents of its own namespace', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const owner = new Owner(ownerOptions({ clock, log }));

@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { type Checkpoint, readCheckpoint, writeCheckpoint } from '../../../../src/broker/owner/checkpoint.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';
 
-describe('a checkpoint', () => {
+describe('checkpoints', () => {
   const state = new ShardState(3);
   state.sequence = 2 ** 40;
   state.dedup.finish(state.dedup.admit(1, 2, 3, 4), 5);
@@ -13,7 +13,7 @@ describe('a checkpoint', () => {
   state.answered.add('id', { mailbox: 'tester', type: '', requester: '' });
   const bytes = writeCheckpoint(state);
 
-  test('says what cutting the log would forget', () => {
+  test('a checkpoint has all state that truncation would lose', () => {
     expect(readCheckpoint(bytes)).toEqual({
       sequence: 2 ** 40,
       cut: 2 ** 40 + 1,
@@ -29,7 +29,7 @@ describe('a checkpoint', () => {
     expect(again.dedup.outcome(again.dedup.find(1, 2, 3, 4))).toBe(5);
   });
 
-  test('that is cut short is refused, wherever it is cut', () => {
+  test('a checkpoint that is incomplete at any length is refused', () => {
     for (let length = 0; length < bytes.length; length++) {
       expect(() => readCheckpoint(bytes.subarray(0, length))).toThrow(
         expect.objectContaining({ name: 'RangeError' }),

@@ -3,8 +3,8 @@ import fc from 'fast-check';
 import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
 import { Workforce } from '../../../support/workforce.ts';
 
-describe('a task that came through an attachment that is gone', () => {
-  test('counts in the window of another one of its session, and is still the work of its own agent', () => {
+describe('leases of a removed attachment', () => {
+  test('a lease of a removed attachment counts in another window of its session, and keeps its executor', () => {
     const program = new Workforce();
     program.attach(1, 'ann');
     program.publish(1);
@@ -16,7 +16,7 @@ describe('a task that came through an attachment that is gone', () => {
     expect(program.executors()).toEqual(['bob']);
   });
 
-  test('does not make all leases of its session be looked at again when thousands go', () => {
+  test('detaching thousands of busy workers scans the leases of their session only once', () => {
     const program = new Workforce();
     for (let worker = 0; worker < 2000; worker++) program.attach(1);
     program.publish(2000);
@@ -28,8 +28,8 @@ describe('a task that came through an attachment that is gone', () => {
   });
 });
 
-describe('what a session held at the former owner', () => {
-  test('fills the windows of all its workers, so that none gets more than it has asked for', () => {
+describe('leases from a former owner', () => {
+  test('inherited leases fill the windows of all workers of their session', () => {
     const program = new Workforce();
     for (const agent of ['ann', 'bob', 'cat']) program.attach(2, agent);
     program.publish(10);
@@ -38,7 +38,7 @@ describe('what a session held at the former owner', () => {
     expect(program.leases).toHaveLength(6);
   });
 
-  test('is the work of its agent also beyond the window, and nothing new comes before there is room', () => {
+  test('inherited leases beyond the window keep their executor, and block new deliveries', () => {
     const program = new Workforce();
     program.attach(3);
     program.publish(10);
@@ -51,7 +51,7 @@ describe('what a session held at the former owner', () => {
   });
 });
 
-test('a session gets new tasks until its windows are full, and no further, whoever comes and goes', () => {
+test('a session gets tasks exactly until its windows are full, under random attaches, detaches and takeovers', () => {
   const step = fc.tuple(fc.constantFrom('attach', 'detach', 'complete', 'change owner'), fc.nat(11));
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40, size: 'max' }), (steps) => {

@@ -32,7 +32,7 @@ function worker(session: string): ConsumerSpec {
   };
 }
 
-/** An owner that serves, with one task for ann. */
+/** A serving owner with one task for ann. */
 function serving(task: Partial<TaskFields> = {}): {
   readonly owner: Owner;
   readonly clock: VirtualClock;
@@ -52,36 +52,36 @@ function ownerOf(log: MemoryLog, clock: VirtualClock, options: Partial<OwnerOpti
   return owner;
 }
 
-/** A listener, or a worker that takes nothing because its client is away. Notes in `got` what it gets. */
+/** A listener, or a worker that is not ready because its client is disconnected. Records its deliveries in `got`. */
 function receiver(session: string, listener: boolean, got: string[]): ConsumerSpec {
   const { sink, ...spec } = worker(session);
   const deliver = (): void => void got.push(session);
   return { ...spec, listener, sink: { ...sink, ready: () => listener, deliver } };
 }
 
-test('an attachment that went with its session can be taken away once more: others of its mailbox stay', () => {
+test('detaching an attachment of an ended session again does not affect other attachments', () => {
   const { owner } = serving();
   owner.attach('ann', worker('000000000000000a'));
   const gone = owner.attach('ann', worker('000000000000000b'));
   owner.sessionGone('000000000000000b', true);
-  // As when the link closes over which it was told of.
+  // As happens when the link that reported the attachment closes.
   owner.detach(gone);
   expect(owner.audience.size(DEFAULT_NAMESPACE)).toBe(1);
 });
 
-test('what a session says that it holds counts in the window of an attachment that was there before', () => {
+test('a reported lease counts in the window of an earlier attachment', () => {
   const { owner } = serving();
   owner.dispatcher.pause(true);
   const spec = worker('000000000000000d');
   const consumer = owner.attach('ann', spec);
   const { order, tag } = owner.state.tasks;
-  // As a former owner gave it that died before the log knew.
+  // A lease from a former owner that crashed before logging it.
   const lease = { shard: 0, order: order[0]!, tag: tag[0]!, delivery: 1, epoch: 0, slot: 0 };
   expect(owner.reconcile(spec.sink, [lease], 'all')).toEqual([]);
   expect(consumer.inFlight).toBe(1);
 });
 
-test('an owner names no lease of a former one before its holder has done so', () => {
+test('an inherited lease is not reachable until its holder has reported it', () => {
   const { owner, clock, log } = serving();
   const spec = worker('000000000000000e');
   owner.attach('ann', spec);
@@ -93,7 +93,7 @@ test('an owner names no lease of a former one before its holder has done so', ()
   expect([...next.holders.told()]).toMatchObject([{ epoch: lease!.epoch }]);
 });
 
-test('a task that hangs is as old at the next owner, which takes it from its worker when it has run for too long', () => {
+test('an inherited lease keeps its age, and is revoked when the task exceeds its run-time limit', () => {
   const { owner, clock, log } = serving({ maxRunMs: 10_000 });
   owner.attach('ann', worker('000000000000000f'));
   const since = clock.now();
@@ -101,14 +101,14 @@ test('a task that hangs is as old at the next owner, which takes it from its wor
   const next = ownerOf(log, clock);
   const { attempts } = next.state.tasks;
   next.attach('ann', worker('000000000000000f'));
-  // The log hears of a delivery a moment after it.
+  // A lease is logged shortly after the delivery.
   expect(Math.abs(next.holders.since(0) - since)).toBeLessThan(1000);
   expect(attempts[0]).toBe(0);
   clock.advance(10_000);
   expect(attempts[0]).toBe(1);
 });
 
-test('a result that its requester has is as old at the next owner', () => {
+test('the inherited lease of a result keeps its age', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   log.append(0, { subject: 'tasks', bytes: resultRecord(clock.now(), 'reply:ann', 1), id: '' }, () => {});
@@ -120,7 +120,7 @@ test('a result that its requester has is as old at the next owner', () => {
   expect(Math.abs(next.holders.since(0) - since)).toBeLessThan(1000);
 });
 
-test('a task that does not say how long it may run may run as long as the broker says, unless its worker asks for more', () => {
+test('a task without a run-time limit gets the default one, which its worker can extend', () => {
   const { clock, log } = serving();
   const delivery = { ...ownerOptions({ clock, log }).delivery, maxRunMs: 10_000 };
   const owner = ownerOf(log, clock, { delivery });
@@ -135,7 +135,7 @@ test('a task that does not say how long it may run may run as long as the broker
   expect(owner.state.tasks.attempts[0]).toBe(1);
 });
 
-test('what waited for a worker that does not come back goes to listeners', () => {
+test("tasks that waited for a worker go to listeners when that worker's session ends", () => {
   const got: string[] = [];
   const { owner, clock } = serving();
   owner.attach('ann', receiver('00000000000000a1', false, got));
@@ -147,9 +147,9 @@ test('what waited for a worker that does not come back goes to listeners', () =>
 });
 
 test.each([
-  ['a listener that is back before the worker does not get what that one is to do', 1, ['worker'], 0],
-  ['a listener gets what waits if no worker has come back in time', 1, ['listener'], 20_000],
-  ['agents of the event bus listen, too, and have no workers to wait for', 0, ['listener'], 0],
+  ["a listener that reconnects before the worker does not get the worker's task", 1, ['worker'], 0],
+  ['a listener gets the task if no worker reconnects in time', 1, ['listener'], 20_000],
+  ['an event bus listener gets the task without waiting for workers', 0, ['listener'], 0],
 ])('after a restart %s', (_what, incarnation, taken, afterMs) => {
   const { clock, log } = serving();
   const until = clock.now() + 10_000;
@@ -166,7 +166,7 @@ test.each([
   expect(got.slice(-1)).toEqual(taken);
 });
 
-test('the result for a session that may still come back is not given to listeners of its agent', () => {
+test('the result for a session that may still resume is not delivered to listeners of its agent', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const bytes = resultRecord(clock.now(), 'reply:ann#00000000000000b1', 1);
@@ -182,7 +182,7 @@ test('the result for a session that may still come back is not given to listener
   expect(got).toEqual(['00000000000000b2']);
 });
 
-/** Counts from now on how often the owner looks whether a mailbox has something to deliver. */
+/** Starts counting how often the owner checks a mailbox for deliverable tasks. */
 function looksOf(owner: Owner): () => number {
   let looks = 0;
   const count = owner.ready.count.bind(owner.ready);
@@ -201,7 +201,7 @@ function crowd(clock: VirtualClock): { readonly sessions: readonly string[]; rea
   return { sessions, log };
 }
 
-/** Has each session read its own results, and those of their agent. */
+/** Attaches each session to its reply queue and to the agent's reply mailbox. */
 function seatAll(owner: Owner, sessions: readonly string[], specOf: (session: string) => ConsumerSpec): void {
   for (const session of sessions) {
     const spec = specOf(session);
@@ -209,7 +209,7 @@ function seatAll(owner: Owner, sessions: readonly string[], specOf: (session: st
   }
 }
 
-test('the result for a session that goes is given to others of its agent, without a look at all their results', () => {
+test('the result for an ended session goes to another session of its agent, without a scan of all reply queues', () => {
   const clock = new VirtualClock();
   const { sessions, log } = crowd(clock);
   const gone = new Set<string>();
@@ -224,7 +224,7 @@ test('the result for a session that goes is given to others of its agent, withou
   expect(looks()).toBeLessThan(10);
 });
 
-test('what a session settles does not have all others of its agent looked at', () => {
+test("a settlement does not scan the reply queues of the agent's other sessions", () => {
   const clock = new VirtualClock();
   const { sessions, log } = crowd(clock);
   const owner = ownerOf(log, clock);
@@ -238,7 +238,7 @@ test('what a session settles does not have all others of its agent looked at', (
   expect(looks()).toBeLessThan(10);
 });
 
-test('a session that comes does not have all others of its agent looked at that have no results', () => {
+test('a new attachment does not reconsider the empty reply queues of its agent', () => {
   const clock = new VirtualClock();
   const { sessions, log } = crowd(clock);
   const owner = ownerOf(log, clock);

@@ -3,8 +3,8 @@ import fc from 'fast-check';
 import { takes } from '../../../../src/core/shard/subscription.ts';
 import { Workforce } from '../../../support/workforce.ts';
 
-describe('among workers that take only some types', () => {
-  test('no task waits while one could take it, and none overtakes another of its type', () => {
+describe('workers with type filters', () => {
+  test('no task waits while a worker could accept it, and tasks of one type keep their order', () => {
     const types = ['ocr', 'speech', 'text'];
     const what = fc.constantFrom('attach', 'detach', 'publish', 'publish', 'complete', 'complete');
     const steps = fc.array(fc.tuple(what, fc.nat(5), fc.subarray(types)), { maxLength: 80, size: 'max' });
@@ -32,7 +32,7 @@ describe('among workers that take only some types', () => {
     );
   });
 
-  test('tasks of a thousand types that nobody takes cost the others nothing', () => {
+  test('parked tasks of a thousand types cost other deliveries nothing', () => {
     const program = new Workforce();
     program.attach(1, 'ann', ['ocr']);
     program.publish(1000, (index) => `other-${index}`);

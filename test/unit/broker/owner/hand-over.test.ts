@@ -8,7 +8,7 @@ import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
-test('an owner whose last words take long to write does not turn in circles when a task becomes due meanwhile', () => {
+test('an owner does not spin when a task becomes due during a slow hand-over', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const notBeforeMs = clock.now() + 1000;
@@ -36,12 +36,12 @@ test('an owner whose last words take long to write does not turn in circles when
   owner.cancel(slot, 'so that there is something to write', () => {});
   owner.handOver(() => {});
   const until = clock.now() + 2000;
-  // Throws after so many calls.
+  // Throws after 1000 callbacks.
   clock.run(() => clock.now() >= until, 1000);
   expect(owner.serving).toBe(false);
 });
 
-test('a task does not expire at a new owner before its holder has had its chance to name it', () => {
+test('a task does not expire at a new owner before its holder has had the chance to report its lease', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const deadlineMs = clock.now() + 200;
@@ -52,7 +52,7 @@ test('a task does not expire at a new owner before its holder has had its chance
   clock.advance(300);
 
   const { order, tag } = owner.state.tasks;
-  // As a former owner gave it that died before the log knew.
+  // A lease from a former owner that crashed before logging it.
   const lease = { shard: 0, order: order[0]!, tag: tag[0]!, delivery: 1, epoch: 0, slot: 0 };
   const sink = { session: '000000000000000a', leaseKept() {} } as unknown as Sink;
   expect(owner.reconcile(sink, [lease], 'all')).toEqual([]);
@@ -62,7 +62,7 @@ test('a task does not expire at a new owner before its holder has had its chance
   expect([...owner.state.deaths.keys()]).toEqual([1]);
 });
 
-test('an owner that has something to repeat goes also when another broker has begun an epoch too late', () => {
+test('a hand-over with a pending prologue completes although another broker has written a stale epoch', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   let gone = 0;
@@ -82,7 +82,7 @@ test('an owner that has something to repeat goes also when another broker has be
   expect(gone).toBe(1);
 });
 
-test('a shard is not served if a later version has written last, into a log that was cut', () => {
+test('a shard is not served if the last record of its truncated log is from a later version', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const later = taskRecord(clock.now(), taskBytes({ id: 'later', to: 'ann' }));

@@ -22,7 +22,7 @@ class Desk {
   applied = 0;
   readonly journal: Journal;
 
-  /** `beside`: another shard of the same broker. */
+  /** `beside` is another shard of the same broker. */
   constructor(seed = 1, beside?: Desk) {
     this.clock = beside?.clock ?? new VirtualClock();
     this.tick = beside?.tick ?? new GroupCommitWindow(this.clock, 3);
@@ -39,7 +39,7 @@ class Desk {
     });
   }
 
-  /** Has begun its epoch. */
+  /** Creates a journal whose epoch has begun. */
   static open(beside?: Desk): Desk {
     const desk = new Desk(1, beside);
     desk.journal.open({ revision: 4, counter: 2 }, () => {});
@@ -51,13 +51,13 @@ class Desk {
     this.applied = this.log.store();
   }
 
-  /** Decides that a task has ended. */
+  /** Writes a `finish` transition. */
   finish(slot: number): void {
     this.journal.record.finish(slot, 7, slot, 1);
     this.journal.touch();
   }
 
-  /** Has written a record of many decisions, as soon as it could. */
+  /** Commits a record with so many transitions that the owner counts as busy. */
   getBusy(): void {
     for (let slot = 1; slot <= 100; slot++) this.finish(slot);
     this.clock.advance(0);
@@ -69,14 +69,14 @@ class Desk {
     return () => this.told.push(name);
   }
 
-  /** What the records say that were appended so far. */
+  /** The operations of each record that was appended so far. */
   get written(): string[][] {
     return this.log.appends.map(({ append }) => operations(append.bytes));
   }
 }
 
-describe('an epoch', () => {
-  test('begins with a record that is appended without condition, and is not before it is stored', () => {
+describe('epochs', () => {
+  test('an epoch begins when its unconditional first record is stored', () => {
     const desk = new Desk();
     desk.journal.open({ revision: 4, counter: 2 }, desk.waiter('began'));
     expect(desk.log.appends[0]).toMatchObject({ shard: 1, append: { subject: 'owner' } });
@@ -90,7 +90,7 @@ describe('an epoch', () => {
     expect([desk.told, desk.journal.idle]).toEqual([['began'], true]);
   });
 
-  test('is the condition of all that follows', () => {
+  test('every later append is conditional on the previous owner record', () => {
     const desk = Desk.open();
     for (let slot = 1; slot <= 2; slot++) {
       desk.finish(slot);
@@ -101,8 +101,8 @@ describe('an epoch', () => {
   });
 });
 
-describe('what is decided', () => {
-  test('gathers while a record is on its way, and leaves as one record, one in flight', () => {
+describe('transitions', () => {
+  test('transitions are batched into one record while another record is in flight', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.clock.advance(10);
@@ -115,7 +115,7 @@ describe('what is decided', () => {
     expect(desk.written).toEqual([[], ['finish 1 7 1 1'], ['finish 2 7 2 1', 'finish 3 7 3 1']]);
   });
 
-  test('leaves at once while little comes, and waits for a tick after a record of much, not longer', () => {
+  test('after a busy record, the next write lingers exactly for the group commit window', () => {
     const desk = Desk.open();
     desk.getBusy();
     desk.finish(101);
@@ -125,7 +125,7 @@ describe('what is decided', () => {
     expect(desk.log.waiting).toBe(1);
   });
 
-  test('does not wait after a record of a few, however large their results are', () => {
+  test('a record with few transitions causes no lingering, however large its results are', () => {
     const desk = Desk.open();
     const entry = Buffer.alloc(1000);
     entry.writeUInt32LE(entry.length);
@@ -140,7 +140,7 @@ describe('what is decided', () => {
     expect(desk.log.waiting).toBe(1);
   });
 
-  test('leaves together in all busy shards of a broker, and at once in a quiet one beside them', () => {
+  test('the busy shards of a broker write together, and a quiet shard writes at once', () => {
     const first = Desk.open();
     const [second, quiet] = [Desk.open(first), Desk.open(first)];
     const waiting = (): number[] => [first, second, quiet].map(({ log }) => log.waiting);
@@ -154,7 +154,7 @@ describe('what is decided', () => {
     expect(waiting()).toEqual([1, 1, 1]);
   });
 
-  test('is never split over two records, however much there is', () => {
+  test('a transition is never split over two records', () => {
     const desk = Desk.open();
     const entry = Buffer.alloc(150_000);
     entry.writeUInt32LE(entry.length);
@@ -177,7 +177,7 @@ describe('what is decided', () => {
     }
   });
 
-  test('is told to who waits for it when its record is stored, in order, and not before', () => {
+  test('waiters are called in order, and only when their record is stored', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.journal.after(desk.waiter('first'));
@@ -192,7 +192,7 @@ describe('what is decided', () => {
     expect(desk.told).toEqual(['first', 'second']);
   });
 
-  test('before, though nothing since, is told without a record', () => {
+  test('a waiter is called without a new record if nothing is uncommitted', () => {
     const desk = Desk.open();
     desk.journal.after(desk.waiter('nothing'));
     desk.clock.advance(10);
@@ -200,8 +200,8 @@ describe('what is decided', () => {
   });
 });
 
-describe('copies of broadcasts', () => {
-  test('go into another record when there are too many of them in one, or too many bytes', () => {
+describe('broadcast copies', () => {
+  test('broadcast copies start a new record when the count or size limit is reached', () => {
     const desk = Desk.open();
     const { journal } = desk;
     const small = Buffer.alloc(100);
@@ -221,8 +221,8 @@ describe('copies of broadcasts', () => {
   });
 });
 
-describe('a lease', () => {
-  test('is written when it is 20 ms old', () => {
+describe('leases', () => {
+  test('a lease is written when it is 20 ms old', () => {
     const desk = Desk.open();
     desk.journal.lease(5, 41, 1, SESSION, desk.clock.now());
     expect(desk.journal.pendingLeases(SESSION)).toEqual([5]);
@@ -234,7 +234,7 @@ describe('a lease', () => {
     expect(desk.journal.pendingLeases('another')).toEqual([]);
   });
 
-  test('is written in time also if the clock was set back meanwhile', () => {
+  test('a lease is written in time even if the clock was set back', () => {
     const desk = Desk.open();
     desk.journal.lease(5, 41, 1, SESSION, desk.clock.now());
     desk.clock.set(-3_600_000);
@@ -245,7 +245,7 @@ describe('a lease', () => {
     expect(desk.journal.idle).toBe(true);
   });
 
-  test('that has ended by then is not', () => {
+  test('a lease that has ended within 20 ms is not written', () => {
     const desk = Desk.open();
     desk.journal.lease(5, 41, 1, SESSION, desk.clock.now());
     desk.journal.lease(6, 42, 1, SESSION, desk.clock.now());
@@ -259,7 +259,7 @@ describe('a lease', () => {
     expect([desk.log.waiting, desk.journal.idle]).toEqual([0, true]);
   });
 
-  test('whose end is written leaves nothing to wake up for; one that holds is still written', () => {
+  test('an ended lease leaves no timer behind, and a valid one is still written', () => {
     const desk = Desk.open();
     const work = (...slots: number[]): void => {
       for (const slot of slots) desk.journal.lease(slot, 40 + slot, 1, SESSION, desk.clock.now());
@@ -277,8 +277,8 @@ describe('a lease', () => {
   });
 });
 
-describe('a prologue', () => {
-  test('stands before all decisions, and is written only when the log has been applied up to there', () => {
+describe('prologues', () => {
+  test('a prologue precedes all transitions in its record, and waits until the state has caught up with the log', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.clock.advance(10);
@@ -297,7 +297,7 @@ describe('a prologue', () => {
     expect(desk.told).toEqual(['prologue']);
   });
 
-  test('costs nothing while it waits for a record that is late', () => {
+  test('a waiting prologue does not poll', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.clock.advance(10);
@@ -313,12 +313,12 @@ describe('a prologue', () => {
   });
 });
 
-describe('a record', () => {
+describe('record size', () => {
   const MIB = 2 ** 20;
   const large = Buffer.alloc(5 * MIB);
   large.writeUInt32LE(large.length);
 
-  /** Stores whatever comes; the lengths of all records. */
+  /** Stores all appends, and returns the lengths of the records. */
   function lengths(desk: Desk): number[] {
     desk.clock.run(() => {
       while (desk.log.waiting > 0) desk.store();
@@ -327,7 +327,7 @@ describe('a record', () => {
     return desk.log.appends.slice(1).map(({ append }) => append.bytes.length);
   }
 
-  test('is never larger than logs take: a copied task and a result, both as large as may be, are two', () => {
+  test("a large prologue and a large result go into separate records below the log's limit", () => {
     const desk = Desk.open();
     const posting = { number: 1, mailbox: 'reply:a', type: '', entry: large };
     desk.journal.prologue((record) => record.post({ ...posting, destination: 0 }), desk.waiter('prologue'));
@@ -339,7 +339,7 @@ describe('a record', () => {
     expect(desk.told).toEqual(['prologue', 'posted']);
   });
 
-  test('nor are many leases, which have waited for the log to answer again', () => {
+  test("a backlog of leases is split into records below the log's limit", () => {
     const desk = Desk.open();
     for (let order = 1; order <= 600_000; order++) desk.journal.lease(5, order, 1, SESSION, desk.clock.now());
     const sizes = lengths(desk);
@@ -348,8 +348,8 @@ describe('a record', () => {
   });
 });
 
-describe('an append', () => {
-  test('that the log forbids is tried until it may be made again, and that is reported', () => {
+describe('failed appends', () => {
+  test('an append that lacks permission is retried and logged until it succeeds', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.clock.advance(10);
@@ -363,7 +363,7 @@ describe('an append', () => {
   });
 
   test.each(['invalid', 'corrupt', 'precondition', 'internal'] as const)(
-    'that the log will never take (%s) ends the journal: its owner must not go on as if nothing were',
+    'a permanent error of the log (%s) closes the journal and stops its owner',
     (code) => {
       const desk = Desk.open();
       desk.finish(1);
@@ -375,7 +375,7 @@ describe('an append', () => {
     },
   );
 
-  test('that is undecided or finds the log full is tried again, the same under the same id', () => {
+  test('an append is retried with the same bytes and id while the log is unavailable or full', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.journal.after(desk.waiter('stored'));
@@ -395,7 +395,7 @@ describe('an append', () => {
     expect(desk.log.appends.at(-1)!.append.id).not.toBe(tries[0]!.id);
   });
 
-  test('has had no answer since it was first made, however often it was tried', () => {
+  test('the unacknowledged time of an append counts from its first attempt', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.clock.advance(0);
@@ -407,7 +407,7 @@ describe('an append', () => {
     expect(desk.journal.unanswered(desk.clock.now())).toBe(0);
   });
 
-  test('of a former owner is refused: it is told, and neither writes nor tells anything more', () => {
+  test('a fenced journal reports the error, and neither writes nor calls waiters any more', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.journal.after(desk.waiter('never'));
@@ -420,7 +420,7 @@ describe('an append', () => {
     expect([desk.told, desk.log.waiting]).toEqual([[], 0]);
   });
 
-  test('that is answered after the journal was closed tells nobody', () => {
+  test('an acknowledgement after the journal was closed calls no waiter', () => {
     const desk = Desk.open();
     desk.finish(1);
     desk.journal.after(desk.waiter('never'));
@@ -432,7 +432,7 @@ describe('an append', () => {
   });
 });
 
-test('two owners that begin the same epoch never use the same id, or the log would take one for the other', () => {
+test('two owners that begin the same epoch use different append ids, so that the log does not deduplicate them', () => {
   const ids = [1, 2].map((seed) => {
     const desk = new Desk(seed);
     desk.journal.open({ revision: 4, counter: 2 }, () => {});

@@ -14,8 +14,8 @@ const RULES: readonly (readonly PlacementRule[])[] = [
   [{ pool: 'default', taskTypes: 'ocr', spread: 2 }],
 ];
 
-describe('what the rules place elsewhere', () => {
-  test('moves with its order, its dead letters and its deadline, and is known at both ends', () => {
+describe('migration', () => {
+  test('tasks migrate with their order, deadlines and dead letters, and are deduplicated in both shards', () => {
     const town = new Town();
     const ids = Array.from({ length: 50 }, (_, index) => `t${index}`);
     town.publish(...ids.map((id) => ({ to: 'planner', id })));
@@ -31,7 +31,7 @@ describe('what the rules place elsewhere', () => {
       'urgent',
     ]);
     expect(moved.filter(({ dead }) => dead)).toMatchObject([{ id: 't7', mailbox: 'dead:planner' }]);
-    // An edge that has not heard of it still sends to where they were.
+    // A gateway with the old rules still publishes to the old shard.
     town.edge.change({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
     town.publish(...ids.map((id) => ({ to: 'planner', id })));
     town.settle();
@@ -43,7 +43,7 @@ describe('what the rules place elsewhere', () => {
     expect(town.tasks.find(({ id }) => id === 'urgent')).toMatchObject({ dead: true });
   });
 
-  test('takes kept results along, so that nobody works for them again', () => {
+  test('kept results migrate too, so that their tasks do not run again', () => {
     const town = new Town();
     const task = { to: 'type:ocr', id: 'a', requester: 'eve', keepResult: true };
     const kept = (): Found[] => town.tasks.filter(({ mailbox }) => mailbox !== 'reply:eve');
@@ -61,7 +61,7 @@ describe('what the rules place elsewhere', () => {
     }
   });
 
-  test('can be cancelled at any moment', () => {
+  test('a task can be cancelled at any step of its migration', () => {
     const rules = [{ pool: 'other', taskTypes: 'ocr', spread: 3 }];
     for (let steps = 0; steps < 50; steps++) {
       const town = new Town();
@@ -75,7 +75,7 @@ describe('what the rules place elsewhere', () => {
     }
   });
 
-  test('is looked at again, however much of it has come', () => {
+  test('reconsidering a very large number of migrated tasks does not overflow the stack', () => {
     const town = new Town();
     town.publish({ to: 'planner', id: 'a' });
     const { mover } = town.owners.find(({ state }) => state.tasks.count === 1)!;
@@ -83,7 +83,7 @@ describe('what the rules place elsewhere', () => {
     expect(() => mover.reconsider()).not.toThrow();
   });
 
-  test('ends up there once, whatever is published, dies, changes and restarts in between', () => {
+  test('every task ends up once in the right shard, under random publishes, expiries, rule changes and restarts', () => {
     const step = fc.oneof(
       { weight: 4, arbitrary: fc.record({ publish: fc.constantFrom('planner', 'coder', 'type:ocr') }) },
       { weight: 1, arbitrary: fc.record({ kill: fc.nat(20) }) },

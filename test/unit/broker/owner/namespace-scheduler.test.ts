@@ -11,11 +11,11 @@ import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 const PAYLOAD = Buffer.alloc(1024);
 const ENDLESS = 1_000_000;
 
-/** One owner whose mailboxes are full, and workers of several namespaces that take whatever they are given. */
+/** One owner with backlogs in several namespaces, and workers with unlimited windows. */
 class Crowd {
-  /** Whose task was delivered, one after the other. */
+  /** The namespace of each delivery, in order. */
   readonly delivered: string[] = [];
-  /** Deliveries that there is room for, for all together. */
+  /** How many more deliveries the shared link accepts. */
   room = Infinity;
   private readonly clock = new VirtualClock();
   private readonly log = new MemoryLog({ clock: this.clock, shards: 1 });
@@ -29,7 +29,7 @@ class Crowd {
     this.owner = new Owner(ownerOptions({ clock, log, turns, strangersUntil: () => clock.now() }));
   }
 
-  /** So many tasks wait in that mailbox of the namespace, and a worker will come for them. */
+  /** Queues `tasks` tasks in a mailbox of the namespace, and plans a worker for it. */
   add(namespace: string, mailbox: string, tasks: number): void {
     const to = qualified(namespace, mailbox);
     const entries = Array.from({ length: tasks }, (_, index) =>
@@ -40,7 +40,7 @@ class Crowd {
     this.wanted.push({ namespace, mailbox: to });
   }
 
-  /** All workers are there before the first task is delivered. */
+  /** Attaches all workers, then starts delivering. */
   begin(): void {
     const { owner, clock } = this;
     owner.follow(() => owner.begin(0, () => {}));
@@ -50,14 +50,14 @@ class Crowd {
     clock.advance(0);
   }
 
-  /** There is room again, and each is told so, always in the same order. */
+  /** Gives the link more room, and resumes all workers in a fixed order. */
   drained(room: number): void {
     this.room = room;
     for (const consumer of this.consumers) this.owner.resume(consumer);
     this.clock.advance(0);
   }
 
-  /** How much of the first deliveries each namespace got. */
+  /** How many of the first deliveries each namespace got. */
   counts(among: number): Readonly<Record<string, number>> {
     const counts: Record<string, number> = {};
     for (const name of this.delivered.slice(0, among)) counts[name] = (counts[name] ?? 0) + 1;
@@ -87,7 +87,7 @@ class Crowd {
   }
 }
 
-test('a namespace with ten times the tasks and mailboxes gets no more than its half, until the others have all', () => {
+test('a namespace with ten times the tasks and mailboxes gets only half of the deliveries while another one waits', () => {
   const crowd = new Crowd({ greedy: 1, modest: 1 });
   for (let mailbox = 0; mailbox < 10; mailbox++) crowd.add('greedy', `${mailbox}`, 1000);
   crowd.add('modest', '0', 1000);
@@ -99,7 +99,7 @@ test('a namespace with ten times the tasks and mailboxes gets no more than its h
   expect(crowd.delivered).toHaveLength(11_000);
 });
 
-test('weights are heeded, that of the default namespace too', () => {
+test('deliveries follow the weights of namespaces, including the default namespace', () => {
   const crowd = new Crowd({ '': 3, tenant: 1 });
   crowd.add('tenant', 'a', 3000);
   crowd.add('', 'a', 3000);
@@ -109,7 +109,7 @@ test('weights are heeded, that of the default namespace too', () => {
   expect(rest / tenant).toBeLessThan(3.5);
 });
 
-test('nobody takes all the room of a link because it is told first that there is some', () => {
+test('a namespace does not get all the room of a link just because it is resumed first', () => {
   const crowd = new Crowd({ first: 1, second: 1 });
   crowd.add('first', 'a', 5000);
   crowd.add('second', 'a', 5000);

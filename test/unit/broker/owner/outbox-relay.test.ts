@@ -6,7 +6,7 @@ import type { ShardState } from '../../../../src/core/shard/state.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { SeededRandom } from '../../../support/random.ts';
 
-test('parcels of two epochs leave apart: a record counts on from the number of its first one', () => {
+test('messages with a gap in their numbers are forwarded in separate appends', () => {
   const outbox = new Outbox(2);
   for (const number of [1, 2, 1001, 1002])
     outbox.add(1, { number, mailbox: 'reply:planner', type: '', entry: new Uint8Array(8), sequence: 1 });

@@ -9,17 +9,17 @@ import { SeededRandom } from '../../../support/random.ts';
 import { SleepyLog } from '../../../support/sleepy-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
-/** Longer than anybody takes a silent broker for live. */
+/** Longer than the failure detector's timeout. */
 const LONG_MS = 5000;
 
 const clock = new VirtualClock();
 const random = new SeededRandom(1);
 
-/** An owner, what it has delivered, and why it has stopped. */
+/** An owner, its deliveries, and the error that stopped it. */
 class Place {
   readonly log: SleepyLog;
   readonly owner: Owner;
-  /** Since when its broker has been heard without a break. */
+  /** Since when its broker's heartbeats have been uninterrupted. */
   heardSince = -Infinity;
   readonly delivered: string[] = [];
   error: HubError | undefined;
@@ -68,33 +68,30 @@ function publish(log: MemoryLog, id: string): void {
 test.each([
   ['', 0],
   [', even if its clock was set back', -3_600_000],
-])(
-  'who has slept while another broker took its shard delivers nothing by what it knew before%s',
-  (_, setMs) => {
-    const log = new MemoryLog({ clock, shards: 1 });
-    const former = new Place(log);
-    publish(log, 'task-1');
-    former.log.asleep = true;
-    former.heardSince = Infinity;
-    clock.advance(LONG_MS);
-    const next = new Place(log);
-    next.attach('000000000000000b');
-    expect(next.delivered).toEqual(['task-1']);
+])('an owner that was suspended during a takeover delivers nothing from its stale state%s', (_, setMs) => {
+  const log = new MemoryLog({ clock, shards: 1 });
+  const former = new Place(log);
+  publish(log, 'task-1');
+  former.log.asleep = true;
+  former.heardSince = Infinity;
+  clock.advance(LONG_MS);
+  const next = new Place(log);
+  next.attach('000000000000000b');
+  expect(next.delivered).toEqual(['task-1']);
 
-    clock.set(setMs);
-    // It wakes, and hears of a worker before it reads in its log what has happened.
-    former.attach('000000000000000a');
-    former.heardSince = clock.now();
-    former.attach('000000000000000c');
-    clock.advance(100);
-    former.log.readOn();
-    clock.advance(100);
-    expect(former.delivered).toEqual([]);
-    expect(former.error).toMatchObject({ code: 'aborted' });
-  },
-);
+  clock.set(setMs);
+  // The former owner resumes, and gets a worker before it reads the new epoch from the log.
+  former.attach('000000000000000a');
+  former.heardSince = clock.now();
+  former.attach('000000000000000c');
+  clock.advance(100);
+  former.log.readOn();
+  clock.advance(100);
+  expect(former.delivered).toEqual([]);
+  expect(former.error).toMatchObject({ code: 'aborted' });
+});
 
-test('who has slept and was not replaced goes on when the log says so', () => {
+test('an owner that was suspended but not replaced delivers again once the log has confirmed it', () => {
   const log = new MemoryLog({ clock, shards: 1 });
   const place = new Place(log);
   publish(log, 'task-1');
@@ -109,7 +106,7 @@ test('who has slept and was not replaced goes on when the log says so', () => {
   expect(place.error).toBeUndefined();
 });
 
-test('who is heard all the time asks nobody, however long it had nothing to do', () => {
+test('an idle owner with uninterrupted heartbeats delivers without a confirmation', () => {
   const log = new MemoryLog({ clock, shards: 1 });
   const place = new Place(log);
   place.attach('000000000000000a');

@@ -9,8 +9,8 @@ function taken(queue: PendingLeases, until: number): string[] {
   return leases;
 }
 
-describe('leases that are not written yet', () => {
-  test('are taken out when they are old enough, oldest first, each once', () => {
+describe('PendingLeases', () => {
+  test('due leases are drained once each, oldest first', () => {
     const queue = new PendingLeases();
     queue.push(1, 10, 1, 'a', 100);
     queue.push(2, 20, 3, 'b', 105);
@@ -23,7 +23,7 @@ describe('leases that are not written yet', () => {
     expect([queue.size, queue.oldest]).toEqual([0, Infinity]);
   });
 
-  test('keep their order while more come than go, and after a crowd has gone', () => {
+  test('leases keep their order while the ring grows and shrinks', () => {
     const queue = new PendingLeases();
     const seen: string[] = [];
     const lease = (slot: number): string => `${slot} ${2 ** 40 + slot} ${slot % 7} s${slot}`;
@@ -34,7 +34,7 @@ describe('leases that are not written yet', () => {
     expect(seen).toEqual(Array.from({ length: 60_000 }, (_, slot) => lease(slot)));
   });
 
-  test('are not mixed up when thousands have gone through', () => {
+  test('leases stay intact while the ring wraps around', () => {
     const queue = new PendingLeases();
     const seen: number[] = [];
     for (let slot = 0; slot < 10_000; slot++) {

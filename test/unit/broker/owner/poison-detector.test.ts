@@ -17,7 +17,7 @@ const PAUSE_MS = 3 * GRACE_MS;
 const HOUR_MS = 3_600_000;
 const NOBODY = new Set<string>();
 
-/** A broker with two shards, whose workers take all that they get, and die when a test says so. */
+/** A broker with two shards, whose workers accept every task and crash when the test says so. */
 class Hall {
   readonly clock = new VirtualClock();
   private readonly log = new MemoryLog({ clock: this.clock, shards: 2 });
@@ -26,7 +26,7 @@ class Hall {
   private workers = 0;
   private readonly running = new Map<string, { lease: LeaseName; attempt: number }[]>();
 
-  /** Another process takes over, and knows only the log. */
+  /** Restarts the broker, which loses everything that is not in the log. */
   restart(): void {
     for (const owner of this.owners) owner.stop();
     this.trials = new PoisonDetector(GRACE_MS);
@@ -70,7 +70,7 @@ class Hall {
     return session;
   }
 
-  /** The attempts that the worker is at, of all tasks that it has got. */
+  /** The attempt numbers of the tasks that the worker holds. */
   attempts(session: string): number[] {
     return this.running.get(session)!.map(({ attempt }) => attempt);
   }
@@ -89,7 +89,7 @@ class Hall {
     this.clock.advance(10);
   }
 
-  /** The worker dies, which is noticed after the grace period. */
+  /** Crashes the worker, which the broker notices after the grace period. */
   die(session: string): void {
     this.clock.advance(GRACE_MS);
     const killer = this.trials.end(session, this.clock.now());
@@ -98,7 +98,7 @@ class Hall {
   }
 }
 
-/** A hall where two workers have died with these tasks, by shard, so that they are suspects. */
+/** Makes these tasks, given by shard, suspects by crashing two workers that hold them. */
 function suspects(...shards: readonly (readonly string[])[]): Hall {
   const hall = new Hall();
   for (const [shard, ids] of shards.entries()) hall.publish(shard, ...ids);
@@ -109,7 +109,7 @@ function suspects(...shards: readonly (readonly string[])[]): Hall {
   return hall;
 }
 
-test('a worker gets one suspect at a time, and all other tasks beside it', () => {
+test('a worker gets one suspect at a time, and all other tasks as usual', () => {
   const hall = suspects(['a', 'b', 'c']);
   hall.publish(0, 'd', 'e');
   const [one, two] = [hall.work(), hall.work()];
@@ -118,7 +118,7 @@ test('a worker gets one suspect at a time, and all other tasks beside it', () =>
   expect([hall.attempts(one), hall.attempts(two)]).toEqual([[1, 1, 3], [3]]);
 });
 
-test('so it does from all mailboxes of a broker', () => {
+test('a worker gets one suspect at a time across all mailboxes of a broker', () => {
   const hall = suspects(['a'], ['b']);
   const worker = hall.work();
   expect(hall.attempts(worker)).toEqual([3]);
@@ -127,7 +127,7 @@ test('so it does from all mailboxes of a broker', () => {
   expect(hall.attempts(worker)).toEqual([3]);
 });
 
-test('one that takes long does not keep the others waiting for ever', () => {
+test('a long-running suspect does not block other suspects forever', () => {
   const hall = suspects(['a', 'b']);
   const worker = hall.work();
   hall.clock.advance(PAUSE_MS / 2);
@@ -136,7 +136,7 @@ test('one that takes long does not keep the others waiting for ever', () => {
   expect(hall.attempts(worker)).toEqual([3, 3]);
 });
 
-test('if a worker dies soon after it has got a suspect, only that one has lost an attempt', () => {
+test('if a worker crashes soon after receiving a suspect, only that suspect loses an attempt', () => {
   const hall = suspects(['a'], ['b']);
   hall.publish(0, 'c');
   const worker = hall.work();
@@ -146,7 +146,7 @@ test('if a worker dies soon after it has got a suspect, only that one has lost a
   expect([...hall.attempts(one), ...hall.attempts(two)].sort()).toEqual([1, 3, 4]);
 });
 
-test('if it dies later, the suspect has lost none: it would have killed it as soon as the others', () => {
+test('a suspect loses no attempt if its worker survives much longer than earlier workers did', () => {
   const hall = suspects(['a']);
   hall.publish(0, 'c');
   const worker = hall.work();
@@ -155,7 +155,7 @@ test('if it dies later, the suspect has lost none: it would have killed it as so
   expect(hall.attempts(hall.work())).toEqual([3, 2]);
 });
 
-test('but no task is excused for ever', () => {
+test('the number of uncounted losses of a task is limited', () => {
   const hall = suspects(['a']);
   let deaths = 2;
   for (let worker = hall.work(); hall.attempts(worker)[0] === 3; worker = hall.work()) {
@@ -165,7 +165,7 @@ test('but no task is excused for ever', () => {
   }
 });
 
-test('tasks whose workers were lost after different times come back together', () => {
+test('tasks whose workers were lost after different times do not become suspects', () => {
   const hall = new Hall();
   hall.publish(0, 'a', 'b', 'c');
   for (const minutes of [30, 5, 50, 9]) {
@@ -177,7 +177,7 @@ test('tasks whose workers were lost after different times come back together', (
   expect(hall.attempts(hall.work())).toEqual([2, 2, 2]);
 });
 
-test('and so do tasks that workers have had for hours, whenever these were lost', () => {
+test('tasks that workers held for hours do not become suspects', () => {
   const hall = new Hall();
   hall.publish(0, 'a', 'b', 'c');
   for (const attempt of [1, 2, 3]) {
@@ -188,7 +188,7 @@ test('and so do tasks that workers have had for hours, whenever these were lost'
   }
 });
 
-test('a task that kills slowly takes the blame, though the worker has got another suspect meanwhile', () => {
+test('a slow poison task is identified although its worker has received another suspect meanwhile', () => {
   const hall = new Hall();
   hall.publish(0, 'poison', 'b');
   for (const attempts of [
@@ -206,7 +206,7 @@ test('a task that kills slowly takes the blame, though the worker has got anothe
   expect(hall.attempts(hall.work())).toEqual([3]);
 });
 
-test('the next owner knows the suspects, and who works on one', () => {
+test('the next owner knows the suspects and their holders', () => {
   const hall = suspects(['a', 'b', 'c']);
   hall.restart();
   const worker = hall.work();
@@ -218,7 +218,7 @@ test('the next owner knows the suspects, and who works on one', () => {
   expect(others.flatMap((other) => hall.attempts(other)).sort()).toEqual([3, 3, 4]);
 });
 
-test('a suspect says that it waits for a worker without another one', () => {
+test('the wait reason of a suspect shows that it waits for a worker without another suspect', () => {
   const hall = suspects(['a', 'b']);
   expect(hall.why()).toBe(WaitCause.NO_WORKER);
   const worker = hall.work();

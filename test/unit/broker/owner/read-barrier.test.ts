@@ -3,7 +3,7 @@ import { ReadBarrier } from '../../../../src/broker/owner/read-barrier.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { HeldLog } from '../../../support/held-log.ts';
 
-/** A store that answers when the test says so, and who waits for what. */
+/** A barrier on a log whose last sequence number the test reports. */
 function store() {
   const asked: ((error: HubError | undefined, sequence: number) => void)[] = [];
   const log = Object.assign(new HeldLog(), {
@@ -24,7 +24,7 @@ function store() {
   };
 }
 
-test('who wants all that is stored waits until that has been applied', () => {
+test('a waiter is called when everything that was stored has been applied', () => {
   const { asked, told, wait, apply } = store();
   wait('a');
   asked[0]!(undefined, 3);
@@ -34,7 +34,7 @@ test('who wants all that is stored waits until that has been applied', () => {
   expect(told).toEqual(['a']);
 });
 
-test('the store is asked once for all who come while it has not answered: what it says is too old for them', () => {
+test('waiters that arrive during a query share one later query', () => {
   const { asked, told, wait } = store();
   for (const name of ['a', 'b', 'c']) wait(name);
   expect(asked).toHaveLength(1);

@@ -41,7 +41,7 @@ class Reader {
   readonly applier = new Replayer(this.state, new TextCache(64), KEY);
   readonly told: string[] = [];
 
-  /** From now on it is told what follows. */
+  /** Ends the replay, and records the listener's calls. */
   live(): void {
     const note =
       (what: string) =>
@@ -64,8 +64,8 @@ class Reader {
   }
 }
 
-describe('the state of a shard', () => {
-  test('follows from the retained log alone, wherever it was cut, copied on, taken over, and however few ids are known', () => {
+describe('replay', () => {
+  test('a replay of the retained log gives the live state, after any truncations, copies and takeovers', () => {
     fc.assert(
       fc.property(fc.nat(), fc.integer({ min: 1, max: 150 }), (seed, steps) => {
         const history = new History(seed);
@@ -77,7 +77,7 @@ describe('the state of a shard', () => {
     );
   }, 120_000);
 
-  test('is not changed by what a former owner still writes', () => {
+  test('a record from a former owner changes nothing', () => {
     const { applier, state } = new Reader();
     applier.apply(1, 'tasks', tasks('a'));
     applier.apply(
@@ -96,7 +96,7 @@ describe('the state of a shard', () => {
   test.each([
     ['has its order', 1],
     ['may get its order', 3],
-  ])('has the owner drop a kept result of a record that the log has lost, if a new task %s', (_, lost) => {
+  ])('the copy of a kept result from a lost record is dropped if a new task %s', (_, lost) => {
     const reader = new Reader();
     const { applier, state } = reader;
     reader.live();
@@ -120,7 +120,7 @@ describe('the state of a shard', () => {
     expect([state.tasks.count, state.undropped.size]).toEqual([1, 0]);
   });
 
-  test('keeps what a record says before the place where it can not be read', () => {
+  test('the entries before a corrupt position in a record are applied', () => {
     const { applier, state } = new Reader();
     const record = tasks('a', 'b');
     record.writeUInt32LE(record.length, 24 + record.readUInt32LE(24));
@@ -130,7 +130,7 @@ describe('the state of a shard', () => {
     expect(state.tasks.count).toBe(2);
   });
 
-  test('takes an empty record for what a repair could not read', () => {
+  test('an empty record from a repair is skipped', () => {
     const { applier, state } = new Reader();
     applier.apply(1, 'tasks', tasks('a'));
     applier.apply(2, 'tasks', new Uint8Array(0));
@@ -138,14 +138,14 @@ describe('the state of a shard', () => {
   });
 });
 
-describe('a record of a later version, in a log that was cut', () => {
+describe('a record from a later version in a truncated log', () => {
   const later = tasks('b');
   later[1] = 0xff;
   const unreadable = tasks('a');
   unreadable.writeUInt32LE(unreadable.length, 24 + unreadable.readUInt32LE(24));
   const refusal = expect.objectContaining({ code: 'precondition' });
 
-  test('is reported, also after one that is damaged', () => {
+  test('a record from a later version is reported even after a corrupt record', () => {
     const { applier } = new Reader();
     applier.apply(5, 'tasks', unreadable);
     applier.apply(6, 'tasks', later);
@@ -158,15 +158,15 @@ describe('a record of a later version, in a log that was cut', () => {
     ).toThrow(refusal);
   });
 
-  test('is reported, also if the replay ends before the next owner record', () => {
+  test('a record from a later version is reported even if the replay ends before the next owner record', () => {
     const reader = new Reader();
     reader.applier.apply(5, 'tasks', later);
     expect(() => reader.live()).toThrow(refusal);
   });
 });
 
-describe('who serves the shard', () => {
-  test('is told what follows from a record, and of nothing that is replayed', () => {
+describe('StateListener', () => {
+  test('the listener is notified of live records, and not of replayed ones', () => {
     const reader = new Reader();
     reader.applier.apply(1, 'tasks', tasks('a'));
     reader.live();
@@ -211,7 +211,7 @@ describe('who serves the shard', () => {
     ]);
   });
 
-  test('is told of replayed duplicates that its predecessor did not live to drop', () => {
+  test('the listener is notified of replayed duplicates that the former owner did not drop', () => {
     const reader = new Reader();
     const { applier } = reader;
     applier.apply(1, 'tasks', tasks('a', 'a', 'a'));
@@ -224,7 +224,7 @@ describe('who serves the shard', () => {
     expect(reader.told).toEqual([`duplicate ${8192 + 2} ${TAG}`]);
   });
 
-  test('is told of a parcel once, however often it was forwarded', () => {
+  test('an outbox message that was forwarded twice arrives once', () => {
     const reader = new Reader();
     reader.live();
     const entry = encodeEntry(head('result', Kind.result), Buffer.from('result'));
@@ -236,7 +236,7 @@ describe('who serves the shard', () => {
     expect(reader.told).toEqual(['arrived 0', `duplicate ${2 * 8192} ${TAG}`]);
   });
 
-  test('finds each copy of a broadcast in its mailbox, by the id of the broadcast', () => {
+  test('each copy of a broadcast is found in its mailbox by the id of the broadcast', () => {
     const { applier, state } = new Reader();
     const broadcast = head('news', Kind.broadcast);
     taskHash(KEY, '*', 'news', broadcast.hash);

@@ -5,8 +5,8 @@ import { SimBrokers } from '../../../support/sim-brokers.ts';
 const RESULTS = [{ attachment: 1, mailbox: 'reply:ann', window: 1 }];
 
 /**
- * A session of ann at one of three brokers has asked for two results, and holds the first. Another session of ann reads
- * results, too.
+ * A session of ann at one of three brokers has requested two results, and holds the first. Another session of ann also
+ * reads results.
  */
 function scene(where: 'owner' | 'edge') {
   const world = new SimBrokers(6);
@@ -35,15 +35,15 @@ function scene(where: 'owner' | 'edge') {
 
 const countOf = ({ deliveries }: SimClient): number => deliveries.length;
 
-describe.each(['owner', 'edge'] as const)('the results for a session at the %s', (where) => {
-  test('go to another one of its agent when it does not read them any more', () => {
+describe.each(['owner', 'edge'] as const)('the reply queue of a session at the %s', (where) => {
+  test('results go to another session of the agent when their session stops reading them', () => {
     const { world, asker, other } = scene(where);
     asker.say({ detach: [{ attachment: 1 }] });
     world.clock.advance(3000);
     expect(countOf(other)).toBe(1);
   });
 
-  test('are kept for it while their shard moves', () => {
+  test('results are kept for their session while their shard moves', () => {
     const { world, owner, third, asker, other } = scene(where);
     third.broker.cluster.move(owner.broker.shardOf('reply:ann'), third.broker.id, () => {});
     world.until(() => third.broker.ownerOf('reply:ann') !== undefined);
@@ -53,22 +53,25 @@ describe.each(['owner', 'edge'] as const)('the results for a session at the %s',
     expect([countOf(asker), countOf(other)]).toEqual([2, 0]);
   });
 
-  test.each(['owner', 'edge', 'third'] as const)('are kept for it while it moves to the %s', (to) => {
-    const scenery = scene(where);
-    const { world, asker, other } = scenery;
-    asker.cut();
-    world.clock.advance(3000);
-    const hello = {
-      incarnation: 2,
-      sessionId: asker.welcome!.sessionId,
-      inFlight: asker.deliveries.map(({ lease }) => lease),
-      attachmentsComplete: true,
-    };
-    const attach = [{ attachment: 2, mailbox: 'ann', window: 1 }, ...RESULTS];
-    const back = scenery[to].connect({ hello, attach });
-    world.clock.advance(3000);
-    back.say({ settle: [{ batch: 1n, settlements: [{ lease: asker.deliveries[0]!.lease }] }] });
-    world.clock.advance(100);
-    expect([countOf(back), countOf(other)]).toEqual([1, 0]);
-  });
+  test.each(['owner', 'edge', 'third'] as const)(
+    'results are kept for their session while it moves to the %s',
+    (to) => {
+      const scenery = scene(where);
+      const { world, asker, other } = scenery;
+      asker.cut();
+      world.clock.advance(3000);
+      const hello = {
+        incarnation: 2,
+        sessionId: asker.welcome!.sessionId,
+        inFlight: asker.deliveries.map(({ lease }) => lease),
+        attachmentsComplete: true,
+      };
+      const attach = [{ attachment: 2, mailbox: 'ann', window: 1 }, ...RESULTS];
+      const back = scenery[to].connect({ hello, attach });
+      world.clock.advance(3000);
+      back.say({ settle: [{ batch: 1n, settlements: [{ lease: asker.deliveries[0]!.lease }] }] });
+      world.clock.advance(100);
+      expect([countOf(back), countOf(other)]).toEqual([1, 0]);
+    },
+  );
 });

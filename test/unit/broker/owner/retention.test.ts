@@ -3,8 +3,8 @@ import { census } from '../../../../src/api/admin/mailbox-totals.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { DAY, EAGER, MaintenanceFixture, NEVER, RETENTION } from '../../../support/maintenance-fixture.ts';
 
-describe('what nobody asks for', () => {
-  test('is kept for its time: a task, then its dead letter', () => {
+describe('retention', () => {
+  test('an unclaimed task is dead-lettered after taskMs, and deleted after deadLetterMs', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish({ id: 'a' });
     shard.clock.advance(RETENTION.taskMs - 200);
@@ -20,7 +20,7 @@ describe('what nobody asks for', () => {
     expect(shard.discarded).toEqual({ 'retention.deadLetterMs': 1 });
   });
 
-  test('is kept for its time: a result', () => {
+  test('an unclaimed result is deleted after resultMs', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.result('reply:asker');
     shard.clock.advance(RETENTION.resultMs - 200);
@@ -31,13 +31,13 @@ describe('what nobody asks for', () => {
     expect(shard.discarded).toEqual({ 'retention.resultMs': 1 });
   });
 
-  test('is kept for its time: the result of a task that asked for that, whose id stays used', async () => {
+  test('a kept result is deleted after resultMs, and its id stays known', async () => {
     const shard = new MaintenanceFixture(EAGER);
     const kept = (): number => shard.orders('dead:reply:planner').length;
     shard.publish({ id: 'a', requester: 'asker', keepResult: true });
     shard.cancel('a');
     for (const done of shard.forwarding) done();
-    // Whoever waits for room in the log must not wait for this to go, and nobody needs to look at it.
+    // A kept result counts neither as reclaimable space nor as a backlog.
     expect(shard.owner.state.resultBytes).toBe(0);
     expect(await census([shard.owner], { now: () => shard.clock.now(), soon: queueMicrotask })).toMatchObject(
       {
@@ -59,7 +59,7 @@ describe('what nobody asks for', () => {
     expect(shard.tasks.size).toBe(0);
   });
 
-  test('is kept for its time from when it may be delivered: it was delayed, or is a dead letter that is tried again', () => {
+  test('the retention of a delayed or redriven task starts when it becomes deliverable', () => {
     const shard = new MaintenanceFixture(NEVER);
     const notBeforeMs = shard.clock.now() + 2 * RETENTION.taskMs;
     shard.publish({ id: 'delayed', notBeforeMs }, { id: 'died' });
@@ -76,9 +76,9 @@ describe('what nobody asks for', () => {
     expect(shard.orders('dead:planner')).toHaveLength(2);
   });
 
-  test('makes room for the latest results of its mailbox, and of no other', () => {
+  test('the oldest results beyond resultsPerMailbox are deleted, in that mailbox only', () => {
     const shard = new MaintenanceFixture(NEVER);
-    // Slots that are used again do not say which is older.
+    // Reuse a slot, so that slot order differs from age.
     for (const mailbox of ['reply:asker', 'reply:other', 'reply:asker']) shard.result(mailbox);
     shard.owner.endings.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
     shard.clock.advance(100);
@@ -90,7 +90,7 @@ describe('what nobody asks for', () => {
     expect(shard.discarded).toEqual({ 'retention.resultsPerMailbox': before.length - 2 });
   });
 
-  test('makes room for the latest dead letters of its mailbox, by the time of their deaths', () => {
+  test('the dead letters beyond deadPerMailbox are deleted in the order in which they were dead-lettered', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish({ id: 'a' }, { id: 'b' }, { id: 'c' }, { id: 'd' });
     for (const id of ['d', 'b', 'a', 'c']) shard.kill(id);

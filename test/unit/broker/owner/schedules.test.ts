@@ -17,8 +17,8 @@ beforeEach(() => {
   town = new Town();
 });
 
-describe('a task that repeats', () => {
-  test('makes a task at each time, unless the one before has not ended', () => {
+describe('schedules', () => {
+  test('a schedule creates a run at each occurrence, unless the previous run is live', () => {
     town.publish(DAILY);
     town.clock.advance(0.2 * HOUR);
     expect(ids()).toEqual(['daily']);
@@ -32,7 +32,7 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual(['daily', THIRD]);
   });
 
-  test('lets others have their turn if it is due together with very many', () => {
+  test('the owner yields to the event loop when many schedules are due at once', () => {
     town.publish(...Array.from({ length: 95 }, (_, index) => ({ ...DAILY, id: `daily-${index}` })));
     const made = jest.spyOn(town.owners[town.tasks[0]!.shard]!.journal, 'touch');
     town.clock.run(() => made.mock.calls.length > 0);
@@ -42,7 +42,7 @@ describe('a task that repeats', () => {
     expect(atOnce).toBeLessThan(made.mock.calls.length / 5);
   });
 
-  test('goes on after one was given up', () => {
+  test('a schedule continues after a run was dead-lettered', () => {
     town.publish(DAILY);
     town.clock.advance(HOUR);
     town.kill(FIRST!);
@@ -50,7 +50,7 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual(['daily', FIRST, SECOND]);
   });
 
-  test('is late, but once, if no broker was there at its times', () => {
+  test('a schedule creates one late run for the occurrences that had no owner', () => {
     town.publish(DAILY);
     const { shard } = town.tasks[0]!;
     town.owners[shard]!.stop();
@@ -63,19 +63,19 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual(['daily']);
   });
 
-  test('is there once, however often it is published, also in different traces', () => {
+  test('republishing a schedule changes nothing, even with another trace context', () => {
     town.publish(DAILY);
     town.clock.advance(HOUR);
     town.publish(
       { ...DAILY, headers: { traceparent: 'one' } },
       { ...DAILY, headers: { traceparent: 'two' } },
     );
-    // Otherwise it would have begun anew, and have forgotten what still runs.
+    // A replaced schedule would have forgotten its live run.
     town.clock.advance(24 * HOUR);
     expect(ids()).toEqual(['daily', FIRST]);
   });
 
-  test('changes when it is published with other times or another payload, also before a restart', () => {
+  test('a schedule that is republished with other times is replaced, also across a restart', () => {
     town.publish(DAILY);
     town.publish({ ...DAILY, repeat: { cron: '0 3 * * *', timeZone: 'UTC' } });
     expect(ids()).toEqual(['daily']);
@@ -86,7 +86,7 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual(['daily', 'daily@2001-09-09T03:00:00Z']);
   });
 
-  test('does not run at its former time after it has changed, wherever it lies now', () => {
+  test('a replaced schedule does not run at its former time, even from another slot', () => {
     town.publish(
       DAILY,
       ...Array.from({ length: 8 }, (_, index) => ({ to: 'planner', id: `other-${index}` })),
@@ -96,7 +96,7 @@ describe('a task that repeats', () => {
     expect(ids().filter((id) => id.startsWith('daily'))).toEqual(['daily', 'daily@2001-09-09T03:00:00Z']);
   });
 
-  test('can begin again after it was cancelled, and what is being done is not undone', () => {
+  test('cancelling a schedule keeps its live run, and the schedule can be published again', () => {
     town.publish(DAILY);
     town.clock.advance(HOUR);
     expect(town.cancel('planner', 'daily')).toBe(CancelOutcome.CANCELLED);
@@ -105,12 +105,12 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual(['daily', FIRST]);
   });
 
-  test('is one of at most a hundred in a batch: to find out when each is due takes time', () => {
+  test('a batch may have at most a hundred schedules', () => {
     town.publish(...Array.from({ length: 101 }, (_, index) => ({ ...DAILY, id: `daily-${index}` })));
     expect(town.tasks).toHaveLength(100);
   });
 
-  test('moves to where its mailbox lives, and can be cancelled there', () => {
+  test('a schedule migrates with its mailbox, and can be cancelled there', () => {
     const daily = { ...DAILY, to: 'type:ocr' };
     town.publish(daily);
     town.place([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
@@ -123,7 +123,7 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual([FIRST]);
   });
 
-  test('makes one task at a time also if its mailbox is split', () => {
+  test('a schedule on a partitioned capability has one live run at a time', () => {
     town.place([{ pool: 'other', taskTypes: 'ocr', spread: 3 }], true);
     const schedules = Array.from({ length: 9 }, (_, index) => `daily-${index}`);
     town.publish(...schedules.map((id) => ({ ...DAILY, id, to: 'type:ocr' })));
@@ -134,7 +134,7 @@ describe('a task that repeats', () => {
     for (const run of runs) expect(town.cancel('type:ocr', run)).toBe(CancelOutcome.CANCELLED);
   });
 
-  test('harms nobody if its time zone is known to the broker that took it, and not to this one', () => {
+  test('a schedule with a time zone that the owner does not know is harmless, and can be replaced', () => {
     const task = taskBytes({ ...DAILY, repeat: { cron: '0 2 * * *', timeZone: 'Europe/Entenhausen' } });
     const bytes = taskRecord(town.clock.now(), task);
     const shard = town.edge.shardOf('planner');
@@ -146,15 +146,15 @@ describe('a task that repeats', () => {
     expect(ids()).toEqual(['daily', SECOND]);
   });
 
-  test('keeps its times when the clock is set', () => {
+  test('a schedule keeps its times when the clock is set', () => {
     town.publish(DAILY);
     town.clock.advance(HOUR);
     town.complete(FIRST!);
-    // The same time comes again, but it was done.
+    // The same occurrence comes again, but has already run.
     town.clock.set(-HOUR);
     town.clock.advance(2 * HOUR);
     expect(ids()).toEqual(['daily']);
-    // It was a mistake of ten years, and did not last.
+    // The clock is ten years ahead for a while.
     town.clock.set(87_600 * HOUR);
     town.clock.advance(HOUR);
     const [, wrong] = ids();
@@ -164,7 +164,7 @@ describe('a task that repeats', () => {
     const [, right] = ids();
     expect(right).toMatch(/^daily@2001-/);
     town.complete(right!);
-    // Nor does it matter if there was no time before this one.
+    // The clock is set to before the first possible occurrence.
     town.clock.set(-town.clock.now());
     town.clock.advance(48 * HOUR);
     expect(ids()[0]).toBe('daily');

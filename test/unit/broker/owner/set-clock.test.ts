@@ -12,11 +12,11 @@ import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 const HOUR = 3_600_000;
 
-/** An owner with one task and a worker for it, on a machine whose clock is set. */
+/** An owner with one task and one worker, for tests that set the clock. */
 class Desk {
   readonly clock = new VirtualClock();
   readonly log = new MemoryLog({ clock: this.clock, shards: 1 });
-  /** How often the worker got the task. */
+  /** How often the task was delivered. */
   given = 0;
   owner: Owner;
 
@@ -26,7 +26,7 @@ class Desk {
     this.owner = this.own();
   }
 
-  /** Another owner takes over. */
+  /** Starts a new owner. */
   own(): Owner {
     const { clock, log } = this;
     this.owner = new Owner(ownerOptions({ clock, log, strangersUntil: () => clock.now() }));
@@ -57,11 +57,11 @@ class Desk {
 
 const delayed = (clock: VirtualClock, delayMs: number): Partial<TaskFields> => ({
   delayMs,
-  // What the broker that accepted it has made of the delay.
+  // As the ingress computes it from the delay.
   notBeforeMs: clock.now() + delayMs,
 });
 
-test('a delay is over in time although the clock was set back, also at the next owner', () => {
+test('a delay ends on time although the clock was set back, also at the next owner', () => {
   const desk = new Desk(delayed(new VirtualClock(), 5000));
   desk.clock.set(-HOUR);
   desk.clock.advance(4900);
@@ -76,7 +76,7 @@ test('a delay is over in time although the clock was set back, also at the next 
   expect(moved.given).toBe(1);
 });
 
-test('a task whose delay was over before the clock says so is not said to wait for the time', () => {
+test('a task whose delay has ended is not shown as delayed after the clock was set back', () => {
   const desk = new Desk(delayed(new VirtualClock(), 5000));
   const { clock, owner } = desk;
   const told = () => [stateOf(owner, 0, clock.now()), waitOf(owner, 0, clock.now())?.cause];
@@ -87,7 +87,7 @@ test('a task whose delay was over before the clock says so is not said to wait f
   expect(told()).toEqual([TaskState.QUEUED, WaitCause.OWNER]);
 });
 
-test('a task that is to start at a time of day waits for that, whatever becomes of the clock', () => {
+test('a task with an absolute start time follows the clock when it is set', () => {
   const desk = new Desk({ notBeforeMs: new VirtualClock().now() + 2 * HOUR });
   desk.clock.set(-HOUR);
   desk.clock.advance(2 * HOUR);
@@ -97,7 +97,7 @@ test('a task that is to start at a time of day waits for that, whatever becomes 
   expect(desk.given).toBe(1);
 });
 
-test('a back-off is over in time although the clock was set back', () => {
+test('a back-off ends on time although the clock was set back', () => {
   const { clock, owner, ...desk } = new Desk({});
   expect(desk.given).toBe(1);
   owner.endings.retry(0, 'no luck', 5000, clock.now());
@@ -109,7 +109,7 @@ test('a back-off is over in time although the clock was set back', () => {
   expect(owner.holders.count()).toBe(1);
 });
 
-test('a back-off is over in time at the next owner, too', () => {
+test('a back-off ends on time at the next owner although the clock was set back', () => {
   const desk = new Desk({});
   desk.owner.endings.retry(0, 'no luck', 5000, desk.clock.now());
   desk.clock.advance(100);
@@ -121,7 +121,7 @@ test('a back-off is over in time at the next owner, too', () => {
   expect(desk.given).toBe(2);
 });
 
-test('a worker keeps a task with a time limit although the clock was set forward', () => {
+test('setting the clock forward does not shorten a run-time limit', () => {
   const { clock, owner } = new Desk({ maxRunMs: 600_000 });
   clock.set(HOUR);
   clock.advance(590_000);
@@ -130,7 +130,7 @@ test('a worker keeps a task with a time limit although the clock was set forward
   expect(owner.state.tasks.attempts[0]).toBe(1);
 });
 
-test('a task whose delay was over before the clock says so still expires', () => {
+test('a task whose delay ended after the clock was set back still expires', () => {
   const clock = new VirtualClock();
   const desk = new Desk({ ...delayed(clock, 5000), deadlineMs: clock.now() + HOUR });
   desk.owner.dispatcher.pause(true);

@@ -16,7 +16,7 @@ import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 const RUN_MS = 10_000;
 
-/** A task for the capability `ask` that may run for 10 s, and workers that take it once. */
+/** A task for the capability `ask` that may run for 10 s, and workers that each accept it once. */
 class Desk {
   readonly clock = new VirtualClock();
   readonly owner: Owner;
@@ -65,7 +65,7 @@ class Desk {
     this.owner.attach('type:ask', { ...spec, types: new Set(), taskIds: new Set() });
   }
 
-  /** The agent says that it has completed the task. */
+  /** Completes the task under the agent's lease. */
   complete(agent: string): void {
     const { owner, clock, given } = this;
     const lease = Object.assign(new Lease(), given.find((one) => one.agent === agent)!.lease);
@@ -79,7 +79,7 @@ function sessionOf(agent: string): string {
   return agent.padStart(16, '0');
 }
 
-test('a result names who has completed the task, also if another agent has it by now, or nobody', () => {
+test('the executor of a result is the worker that completed the task, even if its lease had ended', () => {
   const taken = new Desk();
   for (const agent of ['ann', 'bob']) taken.attach(agent);
   taken.clock.advance(RUN_MS + 1000);

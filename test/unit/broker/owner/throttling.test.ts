@@ -16,7 +16,7 @@ import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
 const SESSION = '000000000000000a';
 
-/** A shard with twenty tasks for the capability `ask`, and a worker that takes all that it is given. */
+/** A shard with twenty tasks for the capability `ask`, and a worker that accepts every task. */
 class Shard {
   throttles = Throttles.none;
   readonly clock = new VirtualClock();
@@ -36,7 +36,7 @@ class Shard {
     this.throttles = new Throttles(written.map((one) => ({ mailboxes: 'type:ask', ...one })));
   }
 
-  /** Another owner takes the shard over; the worker says what it holds, and is there for more. */
+  /** Starts a new owner. The worker reports its leases and attaches again. */
   begin(spec = this.worker()): Owner {
     const { clock, log } = this;
     const throttles = (): Throttles => this.throttles;
@@ -51,7 +51,7 @@ class Shard {
     return owner;
   }
 
-  /** The worker completes the task that it has had for longest. */
+  /** Completes the oldest running task. */
   complete(): void {
     const { owner, clock } = this;
     const slot = owner.holders.open(this.running.shift()!);
@@ -60,7 +60,7 @@ class Shard {
     clock.advance(0);
   }
 
-  /** Why the last task has not been delivered. */
+  /** The wait reason of the last task. */
   why(): { readonly cause?: WaitCause; readonly untilMs?: bigint } | undefined {
     return waitOf(this.owner, 19, this.clock.now());
   }
@@ -88,7 +88,7 @@ class Shard {
   }
 }
 
-test('no more run at a time than may, and as one ends the next begins', () => {
+test('a concurrency limit is never exceeded, and a task starts when another ends', () => {
   const shard = new Shard({ most: 3, perMs: 0 });
   expect(shard.running).toHaveLength(3);
   expect(shard.why()).toMatchObject({ cause: WaitCause.THROTTLE });
@@ -100,7 +100,7 @@ test('no more run at a time than may, and as one ends the next begins', () => {
   expect(shard.running).toHaveLength(0);
 });
 
-test('for the next to begin, nobody looks at those that run', () => {
+test('starting the next task does not scan the running ones', () => {
   const shard = new Shard({ most: 10, perMs: 0 });
   const { holders } = shard.owner;
   let looks = 0;
@@ -111,7 +111,7 @@ test('for the next to begin, nobody looks at those that run', () => {
   expect(looks).toBeLessThan(5);
 });
 
-test('those that run count at the next owner, too', () => {
+test('running tasks count against the limit at the next owner', () => {
   const shard = new Shard({ most: 3, perMs: 0 });
   shard.clock.advance(100);
   shard.owner.stop();
@@ -121,7 +121,7 @@ test('those that run count at the next owner, too', () => {
   expect(shard.running).toHaveLength(3);
 });
 
-test('those that a session got just before the broker died count when it is back, after others', () => {
+test('unlogged leases count against the limit when their session reconnects after other workers', () => {
   const shard = new Shard({ most: 3, perMs: 0 });
   const held = shard.running.splice(0);
   shard.owner.stop();
@@ -134,7 +134,7 @@ test('those that a session got just before the broker died count when it is back
   expect(shard.running).toHaveLength(1);
 });
 
-test('no more begin in a period than may, however fast they end', () => {
+test('a rate limit is never exceeded, however fast tasks end', () => {
   const shard = new Shard({ most: 5, perMs: 1000 });
   let ended = 0;
   while (shard.running.length > 0) {
@@ -152,18 +152,21 @@ test('no more begin in a period than may, however fast they end', () => {
   expect(shard.running).toHaveLength(5);
 });
 
-test.each([3_600_000, -3_600_000])('a period is as long if the clock is set by %i ms in it', (setMs) => {
-  const shard = new Shard({ most: 5, perMs: 1000 });
-  while (shard.running.length > 0) shard.complete();
-  shard.clock.set(setMs);
-  shard.owner.dispatcher.lookAtAll();
-  shard.clock.advance(999);
-  expect(shard.running).toHaveLength(0);
-  shard.clock.advance(1);
-  expect(shard.running).toHaveLength(5);
-});
+test.each([3_600_000, -3_600_000])(
+  'the period of a rate limit is unaffected when the clock is set by %i ms',
+  (setMs) => {
+    const shard = new Shard({ most: 5, perMs: 1000 });
+    while (shard.running.length > 0) shard.complete();
+    shard.clock.set(setMs);
+    shard.owner.dispatcher.lookAtAll();
+    shard.clock.advance(999);
+    expect(shard.running).toHaveLength(0);
+    shard.clock.advance(1);
+    expect(shard.running).toHaveLength(5);
+  },
+);
 
-test('no more begin in a period even if the mailbox is gone in between, however many there are', () => {
+test('a rate limit survives the deletion of its mailbox, even with thousands of mailboxes', () => {
   const clock = new VirtualClock();
   const state = new ShardState(1);
   const throttles = new Throttles([{ mailboxes: '*', most: 1, perMs: 1000 }]);
@@ -183,7 +186,7 @@ test('no more begin in a period even if the mailbox is gone in between, however 
   expect(begin('agent-0')).toBe(0);
 });
 
-test('a mailbox is paused and goes on while the broker runs', () => {
+test('a paused mailbox resumes when its throttle is removed at run time', () => {
   const shard = new Shard({ most: 0, perMs: 0 });
   expect(shard.running).toHaveLength(0);
   shard.throttle();

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { TimerQueue } from '../../../../src/broker/owner/timer-queue.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
-test('alarms of many tasks for the same time leave room for other things in between', () => {
+test('many timers with the same time fire in batches, with the event loop running in between', () => {
   const clock = new VirtualClock();
   const events: (number | string)[] = [];
   const alarms = new TimerQueue(clock, (slots) => {

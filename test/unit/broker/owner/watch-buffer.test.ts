@@ -15,7 +15,7 @@ beforeEach(() => {
   town = new Town();
 });
 
-test('tells each what has happened since their last call, and nobody what was before the first', () => {
+test('a read returns the events since its cursor, and nothing from before the first read', () => {
   town.publish({ id: 'before' });
   const first = read();
   expect(first).toMatchObject({ events: [], incomplete: false });
@@ -28,7 +28,7 @@ test('tells each what has happened since their last call, and nobody what was be
   expect(read(read(second.next).next)).toMatchObject({ events: [], incomplete: false });
 });
 
-test('records nothing any more ten seconds after the last call, and says so to who comes back', () => {
+test('recording stops ten seconds after the last read, and a later read is marked incomplete', () => {
   const first = read();
   town.clock.advance(9_000);
   recorder().rest();
@@ -36,14 +36,14 @@ test('records nothing any more ten seconds after the last call, and says so to w
   const second = read(first.next);
   expect(ids(second)).toEqual(['a']);
   town.clock.advance(11_000);
-  // Others still watch.
+  // Another mailbox is still watched.
   read('', [], 'worker');
   recorder().rest();
   town.publish({ id: 'b' });
   expect(read(second.next)).toMatchObject({ events: [], incomplete: true });
 });
 
-test('says that something may be missing when another owner has taken over', () => {
+test('a read is marked incomplete after a takeover', () => {
   const { next } = read();
   town.start(town.edge.shardOf('planner'));
   const answer = read(next);
@@ -52,7 +52,7 @@ test('says that something may be missing when another owner has taken over', () 
   expect(read(answer.next)).toMatchObject({ events: [{ id: 'a' }], incomplete: false });
 });
 
-test('records at most so much in a second, and goes on in the next one', () => {
+test('at most 2000 events are recorded per second', () => {
   const { next } = read();
   const publish = (name: string): void => {
     for (let batch = 0; batch < 3; batch++)
@@ -67,7 +67,7 @@ test('records at most so much in a second, and goes on in the next one', () => {
   expect(read(first.next)).toMatchObject({ events: [{ id: 'later' }], incomplete: false });
 });
 
-test('keeps the latest of large tasks, within a few megabytes', () => {
+test('the buffer keeps the latest events of large tasks within its size limit', () => {
   const { next } = read();
   const payload = 'x'.repeat(900);
   for (let batch = 0; batch < 4; batch++)

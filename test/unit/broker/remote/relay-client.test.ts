@@ -25,16 +25,16 @@ const SESSION = {
 const UNAVAILABLE = new HubError('unavailable', 'it is being taken over');
 const TOO_LATE = new HubError('precondition', 'the lease has ended');
 
-/** An owner at the other end of a link, which notes what settlements it is asked to take. */
+/** An owner at the other end of a link, which records the operations that it receives. */
 class FakeOwner {
   readonly link: Link;
-  /** Calls of settlements that it was told. */
+  /** The call numbers of the received settlements. */
   readonly asked: number[] = [];
-  /** Calls by which it was told what a session holds. */
+  /** The call numbers of the received reconcile operations. */
   readonly reconciles: number[] = [];
-  /** The names of all that it was told. */
+  /** The names of all received operations. */
   readonly told: string[] = [];
-  /** What the sessions are called that it was told of. */
+  /** The reference numbers of the introduced sessions. */
   readonly refs: number[] = [];
   private readonly relay: RelayClient;
   private readonly written = new ByteWriter(1024);
@@ -46,7 +46,7 @@ class FakeOwner {
     relay.opened(this.link);
   }
 
-  /** Reads what it was told since. */
+  /** Reads the operations that were sent since the last call. */
   hear(): readonly number[] {
     const settle: EdgeVisitor['settle'] = (_ref, call) => this.asked.push(call);
     const visitor = new Proxy(
@@ -74,12 +74,12 @@ class FakeOwner {
   }
 }
 
-/** A relay that has to settle one lease, and the answers to that. */
+/** A relay client for one shard, and the responses to its settlements. */
 class Bench {
   readonly clock = new VirtualClock();
   readonly relay: RelayClient;
   readonly answers: (string | undefined)[] = [];
-  /** An owner of this broker has the shard, and has not heard yet that it was replaced. */
+  /** Whether a local owner has the shard and does not know yet that it was replaced. */
   served = false;
   private claim: Claim | undefined;
   private counter = 0;
@@ -95,13 +95,13 @@ class Bench {
     });
   }
 
-  /** The shard is served by that broker now. */
+  /** Makes that broker the owner of the shard, in a new epoch. */
   serves(broker: string, { told = true } = {}): void {
     this.claim = { broker, epoch: { revision: 1, counter: ++this.counter } };
     if (told) this.relay.claimChanged(0);
   }
 
-  /** Does that while the broker that serves the shard is not heard, and before the relay is told of it. */
+  /** Runs `run` while the owner's claim is missing, without notifying the relay. */
   unheard(run: () => void): void {
     const { claim } = this;
     this.claim = undefined;
@@ -115,8 +115,8 @@ class Bench {
   }
 }
 
-describe('a settlement of a shard that is served elsewhere', () => {
-  test('is said to its next owner once, also if the former one has said that it can not take it', () => {
+describe('settlements for a remote shard', () => {
+  test('a settlement that the former owner could not accept is sent once to the next owner', () => {
     const bench = new Bench();
     const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, bench.relay)) as [
       FakeOwner,
@@ -134,7 +134,7 @@ describe('a settlement of a shard that is served elsewhere', () => {
     expect(bench.answers).toEqual([undefined]);
   });
 
-  test('is refused by its next owner alone', () => {
+  test('only the current owner can refuse a settlement', () => {
     const bench = new Bench();
     const [former, next] = ['b', 'c'].map((peer) => new FakeOwner(peer, bench.relay)) as [
       FakeOwner,
@@ -150,7 +150,7 @@ describe('a settlement of a shard that is served elsewhere', () => {
     expect(bench.answers).toEqual(['precondition']);
   });
 
-  test('waits until the owner has been told of the shard in this epoch, and is not said twice', () => {
+  test('a settlement waits for the report to the current epoch, and is sent only once', () => {
     const bench = new Bench();
     const owner = new FakeOwner('b', bench.relay);
     bench.serves('b');
@@ -163,7 +163,7 @@ describe('a settlement of a shard that is served elsewhere', () => {
     expect(owner.hear()).toHaveLength(1);
   });
 
-  test('is said to an owner that is not heard just then, but was again before anybody was told', () => {
+  test('a settlement is sent to an owner whose claim is missing only briefly', () => {
     const bench = new Bench();
     const owner = new FakeOwner('b', bench.relay);
     bench.serves('b');
@@ -172,7 +172,7 @@ describe('a settlement of a shard that is served elsewhere', () => {
     expect(owner.hear()).toHaveLength(1);
   });
 
-  test('is tried again at the same owner until that takes it', () => {
+  test('a settlement is retried at an owner that is unavailable', () => {
     const bench = new Bench();
     const owner = new FakeOwner('b', bench.relay);
     bench.serves('b');
@@ -185,10 +185,10 @@ describe('a settlement of a shard that is served elsewhere', () => {
   });
 });
 
-describe('a shard that another broker has taken from an owner of this one', () => {
+describe('a takeover from a local owner', () => {
   const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
 
-  test('is reported when that owner has gone, with what it gave out: not when the link opens before', () => {
+  test('a shard is reported to its new owner only after the local owner has passed on its leases', () => {
     const bench = new Bench();
     bench.served = true;
     bench.serves('b', { told: false });
@@ -204,10 +204,10 @@ describe('a shard that another broker has taken from an owner of this one', () =
   });
 });
 
-describe('a session whose leases were handed back while nobody served their shard', () => {
+describe('a session that ends while its shard has no owner', () => {
   const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
 
-  test('keeps what it lists when it comes back before anybody does', () => {
+  test('a session that resumes before the shard has an owner keeps the leases that it reports', () => {
     const bench = new Bench();
     bench.relay.hold(SESSION, LEASE, undefined);
     bench.relay.gone(SESSION.session, false);
@@ -218,7 +218,7 @@ describe('a session whose leases were handed back while nobody served their shar
     expect(owner.told).toEqual(['session', 'reconcile', 'reported']);
   });
 
-  test('is not remembered for whoever serves the shard next, if it held nothing there', () => {
+  test('an ended session without leases is not reported to the next owner', () => {
     const bench = new Bench();
     bench.relay.reconcile(SESSION, 0, []);
     bench.relay.gone(SESSION.session, false);
@@ -228,7 +228,7 @@ describe('a session whose leases were handed back while nobody served their shar
     expect(owner.told).toEqual(['reported']);
   });
 
-  test('does not hold what its owner names that has gone, if its client has said since that it has nothing', () => {
+  test('a lease from a stopped local owner is ended if the client has reported that it does not hold it', () => {
     const bench = new Bench();
     const ended: LeaseName[] = [];
     const session = { ...SESSION, leaseEnded: (lease: LeaseName) => ended.push(lease) };
@@ -239,10 +239,10 @@ describe('a session whose leases were handed back while nobody served their shar
   });
 });
 
-describe('a session of which an owner has heard an earlier connection last', () => {
+describe('an owner that mistakes an earlier incarnation for the latest', () => {
   const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
 
-  test('is told of anew, with all that the owner has forgotten, as another session', () => {
+  test('a session that an owner has wrongly replaced is reported again under a new reference', () => {
     const bench = new Bench();
     const owner = new FakeOwner('b', bench.relay);
     bench.serves('b');
@@ -254,13 +254,13 @@ describe('a session of which an owner has heard an earlier connection last', () 
     owner.hear();
     expect(owner.told).toEqual(['moved', 'session', 'reconcile', 'settle']);
     expect(owner.refs).toEqual([1, 2]);
-    // Nothing that it says about the former one counts.
+    // Messages about the old reference are ignored.
     owner.say((ops) => ops.replaced(1, SESSION.incarnation));
     expect(owner.hear()).toHaveLength(2);
   });
 });
 
-test('an owner hears also of a session that was detached while there was no link: what it gave it may be lost', () => {
+test('a session that detached while there was no link is still reported, because deliveries to it may be lost', () => {
   const bench = new Bench();
   const before = new FakeOwner('b', bench.relay);
   bench.serves('b');
@@ -274,7 +274,7 @@ test('an owner hears also of a session that was detached while there was no link
   expect(after.told).toEqual(['session', 'reconcile', 'reported']);
 });
 
-test('what an owner gives a session before it has heard the last word of what that holds does not count', () => {
+test('deliveries before the owner has answered the latest reconcile call are ignored', () => {
   const bench = new Bench();
   const got: number[] = [];
   const seat = () => undefined;
@@ -282,7 +282,7 @@ test('what an owner gives a session before it has heard the last word of what th
   const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
   const owner = new FakeOwner('b', bench.relay);
   bench.relay.reconcile(session, 0, [lease]);
-  // What is said to the broker of the former epoch may reach it in the next one.
+  // A report for the former epoch may reach the broker in the next one.
   bench.serves('b');
   bench.serves('b');
   owner.hear();
@@ -296,10 +296,10 @@ test('what an owner gives a session before it has heard the last word of what th
   expect(got).toEqual([7]);
 });
 
-describe('a lease that neither its client nor its owner knows', () => {
+describe('discardLease', () => {
   const LEASE = { shard: 0, order: 5, tag: 7, delivery: 2, epoch: 1, slot: 3 };
 
-  test('ends, unless the task was given to the session anew since', () => {
+  test('a lease that neither client nor owner knows is ended, unless the task was delivered again', () => {
     const bench = new Bench();
     const ended: LeaseName[] = [];
     const session = { ...SESSION, leaseEnded: (lease: LeaseName) => ended.push(lease) };
@@ -312,7 +312,7 @@ describe('a lease that neither its client nor its owner knows', () => {
   });
 });
 
-test('a lease ends when the owner of its shard says so, not when a former one does', () => {
+test('only the current owner of a shard can end a lease', () => {
   const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
   const bench = new Bench();
   const ended: LeaseName[] = [];
@@ -327,10 +327,10 @@ test('a lease ends when the owner of its shard says so, not when a former one do
   expect(ended).toEqual([lease]);
 });
 
-describe('a lease that its owner names once more', () => {
+describe('kept leases', () => {
   const LEASE = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
 
-  test('counts, unless another one owns the shard by now', () => {
+  test('a kept lease is accepted only from the current owner of its shard', () => {
     const bench = new Bench();
     const kept: number[] = [];
     const session = { ...SESSION, leaseKept: ({ order }: LeaseName) => kept.push(order) };

@@ -20,10 +20,10 @@ import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import { OwnerOpsReader } from '../../../../src/wire/peer/owner-ops.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
-/** An owner of tasks that may be completed once each. */
+/** A fake owner whose tasks can be completed once each. */
 class Tasks {
   readonly begun = { revision: 1, counter: 1 };
-  /** Whether its log answers. */
+  /** Whether its log acknowledges appends. */
   answers = true;
   private readonly done = new Set<number>();
   readonly holders = {
@@ -42,7 +42,7 @@ class Tasks {
   }
 }
 
-/** Guests, and the edge that tells of one of them. */
+/** A relay server, and a gateway with one session. */
 class Bench {
   owner = new Tasks();
   private readonly guests = new RelayServer({
@@ -53,7 +53,7 @@ class Bench {
     barrier: {} as TakeoverBarrier,
   });
 
-  /** Opens a link on which the edge says that a task is completed, and reads the answer to that. */
+  /** Opens a link, sends the completion of a task on it, and returns the response. */
   complete(call: number, order = 5): string {
     const link: Link = {
       peer: 'edge',
@@ -85,13 +85,13 @@ class Bench {
   }
 }
 
-test('a settlement that is said again on another link, since its answer was lost, is answered as the first time', () => {
+test('a settlement that is resent on a new link gets the same acknowledgement', () => {
   const bench = new Bench();
   expect(bench.complete(8)).toBe('settled 8 to 8');
   expect(bench.complete(8)).toBe('settled 8 to 8');
 });
 
-test('so are those that were said while the log did not answer, however many they were', () => {
+test('uncommitted settlements are deduplicated however many there are', () => {
   const bench = new Bench();
   bench.owner.answers = false;
   for (let call = 0; call < 25_000; call++) bench.complete(call, call);
@@ -99,13 +99,13 @@ test('so are those that were said while the log did not answer, however many the
   expect(bench.complete(0, 0)).toBe('settled 0 to 0');
 });
 
-test('another settlement of the same lease is too late', () => {
+test('a second settlement of the same lease is refused', () => {
   const bench = new Bench();
   expect(bench.complete(8)).toBe('settled 8 to 8');
   expect(bench.complete(9)).toBe('precondition 9');
 });
 
-test('a settlement that was taken by a former owner alone is said to this one', () => {
+test('a settlement that only a former owner accepted is applied by the new owner', () => {
   const bench = new Bench();
   expect(bench.complete(8)).toBe('settled 8 to 8');
   bench.owner = new Tasks();
@@ -113,12 +113,12 @@ test('a settlement that was taken by a former owner alone is said to this one', 
   expect(bench.complete(9)).toBe('precondition 9');
 });
 
-test('an owner that has stopped is not kept in memory because of what it has taken', async () => {
+test('the settlements that a stopped owner accepted do not keep it in memory', async () => {
   const bench = new Bench();
   bench.complete(8);
   const former = new WeakRef(bench.owner);
   bench.owner = new Tasks();
-  // What a WeakRef refers to stays until the end of the turn.
+  // The target of a WeakRef stays alive until the end of the tick.
   await setImmediate();
   setFlagsFromString('--expose-gc');
   (runInNewContext('gc') as () => void)();

@@ -3,7 +3,7 @@ import { RelayedLeases } from '../../../../src/broker/remote/relayed-leases.ts';
 
 const lease = { shard: 1, order: 7, tag: 5, epoch: 1, slot: 0 };
 
-test('the end of an earlier delivery of a task leaves the later one with its session', () => {
+test('ending an earlier delivery of a task keeps the lease of the later one', () => {
   const leases = new RelayedLeases({ count: 0 });
   leases.add({ ...lease, delivery: 3 }, undefined);
   expect(leases.end({ ...lease, delivery: 2 })).toBe(false);

@@ -37,7 +37,7 @@ function three() {
   return { clock, hood, posts, b, c, post };
 }
 
-test('while one batch is under way the next one gathers, and of each task has only the newest', () => {
+test('while a batch is in flight, the next one collects only the latest progress of each task', () => {
   const { clock, hood, b, post } = three();
   hood.neighbours.get('c')!.live = false;
   post('x', 1);
@@ -51,7 +51,7 @@ test('while one batch is under way the next one gathers, and of each task has on
   expect(hood.neighbours.get('b')!.heard).toHaveLength(2);
 });
 
-test('a broker where nobody listens is left alone for a while, or until somebody does', () => {
+test('a broker without listeners is skipped for a second, or until it announces one', () => {
   const { clock, posts, b, c, post } = three();
   b.listening = false;
   c.listening = false;

@@ -40,7 +40,7 @@ function three(answerer?: (id: string) => ShardRpcHandler<string, string>, repea
   return { clock, hood, questions, routers, first: questions[0]! };
 }
 
-/** What a call ended with. */
+/** Records the outcome of a call. */
 class Ending<T> {
   error: HubError | undefined;
   value: T | undefined;
@@ -52,7 +52,7 @@ class Ending<T> {
   };
 }
 
-test('a question goes to the broker that serves the shard, or is answered at once here', () => {
+test('a call goes to the owner of its shard, and a local call completes synchronously', () => {
   const { clock, questions, first } = three();
   const near = new Ending<string>();
   first.ofShard(1, 'x', near.done);
@@ -66,7 +66,7 @@ test('a question goes to the broker that serves the shard, or is answered at onc
   }
 });
 
-test('all shards are asked for, each once', () => {
+test('a scatter-gather call covers each shard once', () => {
   const { clock, first, hood } = three();
   const all = new Ending<readonly string[]>();
   first.ofAll('x', all.done);
@@ -77,7 +77,7 @@ test('all shards are asked for, each once', () => {
   expect(all.times).toBe(1);
 });
 
-test('an answer that is enough is not kept waiting', () => {
+test('a scatter-gather call ends at the first response that is enough', () => {
   const { clock, first, hood } = three();
   hood.neighbours.get('c')!.mute = true;
   const all = new Ending<readonly string[]>();
@@ -88,7 +88,7 @@ test('an answer that is enough is not kept waiting', () => {
   expect(all.times).toBe(1);
 });
 
-test('while nobody serves a shard it waits, and goes to whoever takes it', () => {
+test('a call waits while a shard has no owner, and goes to the next one', () => {
   const { clock, first, hood } = three();
   hood.release(3);
   const all = new Ending<readonly string[]>();
@@ -100,7 +100,7 @@ test('while nobody serves a shard it waits, and goes to whoever takes it', () =>
   expect([...all.value!].sort()).toEqual(['a x 0,1', 'b x 2', 'c x 3', 'c x 4,5']);
 });
 
-test('whoever takes a shard that nobody served may take long to answer', () => {
+test('the timeout for a missing owner does not apply once a new owner has the call', () => {
   const held: Done<string>[] = [];
   const { clock, first, hood } = three(() => (_request, _some, done) => void held.push(done));
   hood.release(3);
@@ -115,7 +115,7 @@ test('whoever takes a shard that nobody served may take long to answer', () => {
   expect(one.value).toBe('at last');
 });
 
-test('a shard that stays without a broker makes the call unavailable, never incomplete', () => {
+test('a shard that stays without an owner makes the call unavailable, never incomplete', () => {
   const { clock, first, hood } = three();
   hood.release(3);
   const all = new Ending<readonly string[]>();
@@ -125,7 +125,7 @@ test('a shard that stays without a broker makes the call unavailable, never inco
   expect(all.error?.message).toContain('shard 3');
 });
 
-test('so does one for which the clock is set back meanwhile: nobody waits until it has caught up', () => {
+test('the timeout for a missing owner expires even if the clock is set back', () => {
   const { clock, first, hood } = three();
   hood.release(3);
   const one = new Ending<string>();
@@ -136,7 +136,7 @@ test('so does one for which the clock is set back meanwhile: nobody waits until 
   expect(one.error?.code).toBe('unavailable');
 });
 
-test('a pool without a broker is named: by the error, and by what is worth seeing without it', () => {
+test('a pool without brokers is named in the error, and in a partial result', () => {
   const { clock, first, hood } = three();
   hood.pools = [
     { name: 'default', first: 0, shards: 4 },
@@ -154,7 +154,7 @@ test('a pool without a broker is named: by the error, and by what is worth seein
     code: 'unavailable',
     message: 'the pool eu has no broker; start one with --cluster-pool eu, or change the placement rules',
   });
-  // A shard of a pool that has brokers is not left out: it is on its way to one of them.
+  // A shard of a pool that has brokers is not omitted, because one of them is about to own it.
   hood.release(3);
   const incomplete = new Ending<Served<string>>();
   first.ofServed('x', incomplete.done);
@@ -162,7 +162,7 @@ test('a pool without a broker is named: by the error, and by what is worth seein
   expect(incomplete.error?.message).toContain('shard 3');
 });
 
-test('a pool that loses its last broker while that is asked is left out, and named', () => {
+test('a pool that loses its last broker during a call is omitted and named', () => {
   const { clock, first, hood } = three();
   hood.pools = [
     { name: 'default', first: 0, shards: 4 },
@@ -176,17 +176,17 @@ test('a pool that loses its last broker while that is asked is left out, and nam
   expect(served.value).toEqual({ answers: ['a x 0,1', 'b x 2,3'], missingPools: ['eu'] });
 });
 
-test('a broker that only thinks that it is asked rightly sends the question on its way again', () => {
+test('a call to a former owner is routed again', () => {
   const { clock, first, hood } = three();
   const one = new Ending<string>();
   first.ofShard(4, 'x', one.done);
-  // It moves while the question is under way.
+  // The shard moves while the call is in flight.
   hood.serve(4, 'b');
   clock.advance(100);
   expect(one.value).toBe('b x 4');
 });
 
-test('a broker that dies while it is asked is not waited for: the next one is asked', () => {
+test('an idempotent call is retried at the next owner if the broker dies', () => {
   const { clock, first, hood } = three();
   const one = new Ending<string>();
   hood.neighbours.get('c')!.mute = true;
@@ -201,7 +201,7 @@ test('a broker that dies while it is asked is not waited for: the next one is as
   expect(one.value).toBe('b x 4');
 });
 
-test('what must not be done twice is not asked again when it is open whether it was done', () => {
+test('a call that is not idempotent is not retried if its outcome is unknown', () => {
   const { clock, first, hood } = three(undefined, false);
   const one = new Ending<string>();
   hood.neighbours.get('c')!.mute = true;
@@ -214,7 +214,7 @@ test('what must not be done twice is not asked again when it is open whether it 
   expect(hood.neighbours.get('b')!.heard).toEqual([]);
 });
 
-test('a live broker that is silent makes the call unavailable', () => {
+test('a live broker that does not respond makes the call unavailable', () => {
   const { clock, first, hood } = three();
   hood.neighbours.get('b')!.mute = true;
   const all = new Ending<readonly string[]>();
@@ -223,7 +223,7 @@ test('a live broker that is silent makes the call unavailable', () => {
   expect(all.error?.code).toBe('unavailable');
 });
 
-test('errors of the broker that answers are those of the call', () => {
+test('an error of the handler becomes the error of the call', () => {
   const { clock, first } = three(() => () => {
     throw new HubError('invalid', 'no such thing', { field: 'thing' });
   });
@@ -236,9 +236,9 @@ test('errors of the broker that answers are those of the call', () => {
 });
 
 test.each([
-  ['is asked again', true],
-  ['fails, for it may have been done', false],
-])('a shard that is taken over before it answers %s', (_what, repeatable) => {
+  ['is retried if it is idempotent', true],
+  ['fails if it is not idempotent', false],
+])('a call whose shard is taken over before the response %s', (_what, repeatable) => {
   const held: Done<string>[] = [];
   const { clock, questions, hood } = three(
     (id) => (request, some, done) => {
@@ -263,7 +263,7 @@ test.each([
   }
 });
 
-test('every live broker answers for itself, and who is silent is said to be', () => {
+test('a call to all brokers has a response or an error for each live broker', () => {
   const clock = new VirtualClock();
   const hood = new Neighbourhood(clock);
   const questions = ['a', 'b', 'c', 'd'].map((id) => {
@@ -277,7 +277,7 @@ test('every live broker answers for itself, and who is silent is said to be', ()
   questions[0]!.ofEach('x', 500, (all) => {
     answers = all.map(({ broker, response, error }) => [broker, response ?? error?.code]);
   });
-  // It dies meanwhile, and is not missed.
+  // This broker dies during the call, and is omitted.
   hood.neighbours.get('d')!.live = false;
   clock.run(() => answers !== undefined);
   expect(answers).toEqual([

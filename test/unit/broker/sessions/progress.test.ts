@@ -14,11 +14,11 @@ class Desk {
   private readonly state = new ShardState(1);
   private readonly subscriptions = new Subscriptions<Consumer>('round-robin');
   private readonly sessions = new SessionRegistry(this.clock, 1000, false, () => {});
-  /** Who was told, and how far the task is. */
+  /** The recipient and percentage of each notification. */
   readonly told: string[] = [];
   readonly progress = new ProgressFanout(
     this.sessions,
-    // Finding who listens is all that is asked of an owner here.
+    // The fan-out needs only the subscriptions of an owner.
     () => ({ state: this.state, subscriptions: this.subscriptions }) as unknown as Owner,
     this.clock,
     new Metrics({ clock: this.clock, taskTypes: 10 }),
@@ -63,8 +63,8 @@ class Desk {
   }
 }
 
-describe('progress', () => {
-  test('goes to the session that published the task, as long as that is connected', () => {
+describe('ProgressFanout', () => {
+  test('progress goes to the publishing session while that is connected', () => {
     const desk = new Desk();
     desk.publisher('publisher', true);
     desk.attach('another', 'reply:asker');
@@ -74,7 +74,7 @@ describe('progress', () => {
     expect(desk.told).toEqual(['publisher 10', 'another 20']);
   });
 
-  test('goes to all sessions of the requester if the publisher is not known, and to nobody else', () => {
+  test('progress goes to all sessions of the requester, and no others, if the publisher is unknown', () => {
     const desk = new Desk();
     desk.attach('worker', 'reply:asker');
     desk.attach('listener', 'reply:asker', true);
@@ -84,14 +84,14 @@ describe('progress', () => {
     expect(desk.told).toEqual(['worker 10', 'listener 10', 'worker 20', 'listener 20']);
   });
 
-  test('that nobody asked for goes nowhere', () => {
+  test('progress of a task without a requester is not sent', () => {
     const desk = new Desk();
     desk.attach('worker', 'reply:');
     desk.progress.pass({ taskId: 'a', to: 'planner', percent: 1 }, '');
     expect(desk.told).toEqual([]);
   });
 
-  test('goes to who listens for a requester, until they stop', () => {
+  test('a listener receives the progress for its requester until it unsubscribes', () => {
     const desk = new Desk();
     const stop = desk.listen('first', 'asker');
     desk.listen('second', 'asker');
@@ -102,7 +102,7 @@ describe('progress', () => {
     expect(desk.told).toEqual(['first 10', 'second 10', 'second 20']);
   });
 
-  test('does not lose who listens when another one stops twice', () => {
+  test('unsubscribing twice does not remove another listener', () => {
     const desk = new Desk();
     const stop = desk.listen('first', 'asker');
     stop();
@@ -112,7 +112,7 @@ describe('progress', () => {
     expect(desk.told).toEqual(['second 10']);
   });
 
-  test('of a task that is not known here goes to everybody who listens', () => {
+  test('progress of an unknown task goes to all listeners in the namespace', () => {
     const desk = new Desk();
     desk.listen('first', 'asker');
     desk.listen('other', 'other');
@@ -121,7 +121,7 @@ describe('progress', () => {
     expect(desk.told).toEqual(['first 5', 'other 5']);
   });
 
-  test('is remembered, the newest of each task, at least of the last ten thousand tasks', () => {
+  test('the latest progress of at least the last ten thousand tasks is cached', () => {
     const desk = new Desk();
     desk.pass(1, '', 'first');
     desk.pass(2, '', 'second');
@@ -134,7 +134,7 @@ describe('progress', () => {
     expect(desk.progress.of('planner', 'first')).toBeUndefined();
   });
 
-  test('is remembered of fewer tasks if it is large, and without the frame that it came in', () => {
+  test('large progress reports are cached for fewer tasks, and copied out of their frame', () => {
     const desk = new Desk();
     const frame = Buffer.alloc(2 ** 20);
     const pass = (taskId: string): void =>

@@ -10,7 +10,7 @@ class Desk {
   readonly sessions = new SessionRegistry(this.clock, GRACE, false, (session) => this.gone.push(session));
 
   connect(session: string, agents = 1, incarnation = 1): LocalSession {
-    // The registry goes by no more than this.
+    // The registry needs only these members.
     const known = { session, agents, incarnation, connected: true, replaced() {} };
     const registered = known as unknown as LocalSession;
     this.sessions.connect(registered);
@@ -18,8 +18,8 @@ class Desk {
   }
 }
 
-describe('a session that has lost its connection', () => {
-  test('is alive until its grace is over, and then gone, once', () => {
+describe('disconnected sessions', () => {
+  test('a disconnected session is alive during its grace period, and then ends once', () => {
     const desk = new Desk();
     desk.connect('a');
     desk.sessions.lose('a');
@@ -31,7 +31,7 @@ describe('a session that has lost its connection', () => {
     expect([desk.sessions.isAlive('a'), desk.gone, desk.sessions.size]).toEqual([false, ['a'], 0]);
   });
 
-  test('and comes back in time is not gone', () => {
+  test('a session that resumes within its grace period does not end', () => {
     const desk = new Desk();
     desk.connect('a');
     desk.sessions.lose('a');
@@ -41,7 +41,7 @@ describe('a session that has lost its connection', () => {
     expect([desk.gone, desk.sessions.get('a')]).toEqual([[], again]);
   });
 
-  test('is gone at once when it ends for good', () => {
+  test('a disconnected session that is closed ends at once, and only once', () => {
     const desk = new Desk();
     desk.connect('a');
     desk.sessions.lose('a');
@@ -51,8 +51,8 @@ describe('a session that has lost its connection', () => {
   });
 });
 
-describe('a session that has ended', () => {
-  test('may come back after any time, but not with a connection that it had given up', () => {
+describe('ended sessions', () => {
+  test('an expired session may resume at any time, but only with a later incarnation', () => {
     const desk = new Desk();
     desk.connect('a', 1, 3);
     desk.sessions.lose('a');
@@ -64,7 +64,7 @@ describe('a session that has ended', () => {
     ]);
   });
 
-  test('does not come back if it has said goodbye', () => {
+  test('a session that its client closed can not resume', () => {
     const desk = new Desk();
     desk.connect('a');
     desk.sessions.end('a', false);
@@ -72,8 +72,8 @@ describe('a session that has ended', () => {
   });
 });
 
-describe('after a start', () => {
-  test('a session that came back and said goodbye is no stranger: what it said earlier finds nothing', () => {
+describe('the recovery grace period', () => {
+  test('a session that resumed and ended is not alive during the recovery grace period', () => {
     const desk = new Desk();
     desk.sessions.remember([]);
     desk.connect('a');
@@ -81,7 +81,7 @@ describe('after a start', () => {
     expect([desk.sessions.isAlive('a'), desk.sessions.isAlive('b')]).toEqual([false, true]);
   });
 
-  test('sessions that nobody knows may be those of before, for a grace', () => {
+  test('unknown sessions count as alive during the recovery grace period', () => {
     const desk = new Desk();
     expect(desk.sessions.isAlive('stranger')).toBe(false);
     desk.sessions.remember([]);
@@ -90,17 +90,20 @@ describe('after a start', () => {
     expect(desk.sessions.isAlive('stranger')).toBe(false);
   });
 
-  test.each([3_600_000, -3_600_000])('this grace is as long if the clock is set by %d ms', (ms) => {
-    const desk = new Desk();
-    desk.sessions.remember([]);
-    desk.clock.set(ms);
-    desk.clock.advance(GRACE - 1);
-    expect(desk.sessions.isAlive('stranger')).toBe(true);
-    desk.clock.advance(1);
-    expect(desk.sessions.isAlive('stranger')).toBe(false);
-  });
+  test.each([3_600_000, -3_600_000])(
+    'the recovery grace period is unaffected when the clock is set by %d ms',
+    (ms) => {
+      const desk = new Desk();
+      desk.sessions.remember([]);
+      desk.clock.set(ms);
+      desk.clock.advance(GRACE - 1);
+      expect(desk.sessions.isAlive('stranger')).toBe(true);
+      desk.clock.advance(1);
+      expect(desk.sessions.isAlive('stranger')).toBe(false);
+    },
+  );
 
-  test('sessions that the log names are gone after a grace, and count as connected only when they are', () => {
+  test('sessions that the log names expire after the grace period, and do not count as connected', () => {
     const desk = new Desk();
     desk.sessions.remember(['of before']);
     expect(desk.sessions.connected).toBe(0);
@@ -113,7 +116,7 @@ describe('after a start', () => {
   });
 });
 
-test('nobody is gone after the registry was closed', () => {
+test('no session expires after the registry is closed', () => {
   const desk = new Desk();
   desk.connect('a');
   desk.sessions.lose('a');

@@ -10,7 +10,7 @@ import { Neighbourhood } from '../../../support/peers.ts';
 import { SleepyLog } from '../../../support/sleepy-log.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
-test('a task that is in the log can be cancelled, also while its owner has yet to read it', () => {
+test('a task that is in the log can be cancelled before its owner has read it', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const late = new SleepyLog(log, clock);

@@ -32,7 +32,7 @@ function two() {
   return { clock, hood, ask, answers };
 }
 
-test('an owner here answers itself', () => {
+test('a local owner is queried without an RPC', () => {
   const { ask, answers, clock, hood } = two();
   ask(0, 7, 8);
   clock.run();
@@ -40,7 +40,7 @@ test('an owner here answers itself', () => {
   expect(hood.neighbours.get('b')!.heard).toEqual([]);
 });
 
-test('an owner elsewhere is asked once for all that one turn wants to know', () => {
+test('the queries of one tick to a remote owner are batched into one RPC', () => {
   const { ask, answers, clock, hood } = two();
   ask(1, 7);
   ask(1, 8, 7);
@@ -51,7 +51,7 @@ test('an owner elsewhere is asked once for all that one turn wants to know', () 
   expect(hood.neighbours.get('b')!.heard).toEqual(['KnownTasks']);
 });
 
-test('nothing is said to be unknown while the owner is silent', () => {
+test('a query fails as unavailable while the shard has no owner', () => {
   const { ask, answers, clock, hood } = two();
   hood.release(1);
   ask(1, 7);
@@ -59,7 +59,7 @@ test('nothing is said to be unknown while the owner is silent', () => {
   expect(answers).toEqual(['unavailable']);
 });
 
-test('a task that is in the log is known, also while its owner has yet to read it', () => {
+test('a task that is in the log is known before its owner has read it', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const late = new SleepyLog(log, clock);

@@ -6,10 +6,10 @@ import { VirtualClock } from '../../../support/clock.ts';
 import { ownerOptions } from '../../../support/owner.ts';
 import { taskBytes, taskRecord } from '../../../support/tasks.ts';
 
-/** More tasks than a search looks at in one turn. */
+/** More tasks than a search scans in one slice. */
 const MANY = 24_000;
 
-test('a task that ends while others with its id are still searched for is not found', () => {
+test('a task that ends during a search is not in its results', () => {
   const clock = new VirtualClock();
   const log = new MemoryLog({ clock, shards: 1 });
   const append = (...tasks: Buffer[]): void =>

@@ -23,7 +23,7 @@ const someBroker = fc.record({
 const someBrokers = fc.uniqueArray(someBroker, { selector: ({ id }) => id, maxLength: 12 });
 const shardCount = fc.integer({ min: 1, max: 40 });
 
-/** An assignment as it may have been left behind. */
+/** An arbitrary previous assignment. */
 const someAssignment = fc.record({
   owners: fc.array(
     fc.integer({ min: -1, max: 30 }).map((number) => (number < 0 ? '' : `b${number}`)),
@@ -36,19 +36,19 @@ const someAssignment = fc.record({
   ),
 });
 
-describe('the assignment', () => {
-  test('of the first broker gives it everything, and the next ones take their part from it', () => {
+describe('assign', () => {
+  test('the first broker gets all shards, and later brokers take their share from it', () => {
     const one = assign(UNASSIGNED, [a], { shards: 4 });
     expect(one.owners).toEqual(['a', 'a', 'a', 'a']);
     const two = assign(one, [a, b], { shards: 4 });
     expect(two.owners).toEqual(['a', 'a', 'b', 'b']);
   });
 
-  test('of nobody gives nothing', () => {
+  test('without brokers, no shard has an owner', () => {
     expect(assign({ owners: ['a', 'a'], pins: {} }, [], { shards: 2 }).owners).toEqual(['', '']);
   });
 
-  test('is as even as it can be', () => {
+  test('the numbers of shards per broker differ by one at most', () => {
     fc.assert(
       fc.property(someAssignment, someBrokers, shardCount, ({ owners }, members, shards) => {
         const next = assign({ owners, pins: {} }, members, { shards });
@@ -62,14 +62,14 @@ describe('the assignment', () => {
     );
   });
 
-  test('moves no more shards than that takes', () => {
+  test('no more shards move than an even distribution requires', () => {
     fc.assert(
       fc.property(someAssignment, someBrokers, shardCount, ({ owners }, members, shards) => {
         const previous = { owners, pins: {} };
         const able = members.filter(({ draining }) => !draining);
         fc.pre(able.length > 0);
         const next = assign(previous, members, { shards });
-        // The best way leaves floor(mean) to everyone, and one more to those who have it, as far as it goes.
+        // The optimum leaves floor(mean) shards on each broker, and one more where possible on those that have more.
         const held = able.map(({ id }) => owners.slice(0, shards).filter((owner) => owner === id).length);
         const low = Math.floor(shards / able.length);
         const kept = held.map((each) => Math.min(each, low)).reduce((sum, each) => sum + each, 0);
@@ -81,7 +81,7 @@ describe('the assignment', () => {
     );
   });
 
-  test('stays what it is while the brokers stay, in whatever order they are named', () => {
+  test('the assignment is stable while the brokers are the same, in any order', () => {
     fc.assert(
       fc.property(someAssignment, someBrokers, shardCount, (previous, members, shards) => {
         const next = assign(previous, members, { shards });
@@ -93,20 +93,20 @@ describe('the assignment', () => {
     );
   });
 
-  test('takes everything from a broker that drains, and nothing else', () => {
+  test('draining a broker moves all of its shards and no others', () => {
     const before = assign(UNASSIGNED, [a, b, c], { shards: 9 });
     const after = assign(before, [a, { ...b, draining: true }, c], { shards: 9 });
     expect(count(after, 'b')).toBe(0);
     expect(moved(before, after)).toHaveLength(3);
   });
 
-  test('leaves everything where it is when all drain, and only finds somebody for what is orphaned', () => {
+  test('when all brokers drain, only shards without an owner are assigned', () => {
     const before = { owners: ['a', 'a', 'a', 'b', 'gone', ''], pins: {} };
     const all = [a, b].map((each) => ({ ...each, draining: true }));
     expect(assign(before, all, { shards: 6 }).owners).toEqual(['a', 'a', 'a', 'b', 'b', 'b']);
   });
 
-  test('never gives a shard to a broker that drains while another does not', () => {
+  test('a draining broker gets no shard while another broker is not draining', () => {
     fc.assert(
       fc.property(someAssignment, someBrokers, shardCount, (previous, members, shards) => {
         fc.pre(members.some(({ draining }) => !draining));
@@ -117,16 +117,16 @@ describe('the assignment', () => {
     );
   });
 
-  test('gives the odd shard of a rolling update to a newer broker', () => {
+  test('in a rolling update, the extra shard goes to the newest broker', () => {
     const before = assign(UNASSIGNED, [a, b, c], { shards: 4 });
     expect(count(before, 'a')).toBe(2);
     const newer = [b, broker('d', { version: '1.10.0' }), broker('e', { version: '1.9.0' })];
-    // a and c are gone: of their three shards two go to the newest.
+    // a and c have left. Two of their three shards go to the newest broker.
     const after = assign(before, newer, { shards: 4 });
     expect([count(after, 'b'), count(after, 'd'), count(after, 'e')]).toEqual([1, 2, 1]);
   });
 
-  test('gives a pinned shard to its broker, and evens out the rest', () => {
+  test('a pinned shard goes to its broker, and the other shards are evened out', () => {
     const pins = { 0: 'b', 1: 'b', 2: 'b' };
     const next = assign({ owners: Array<string>(8).fill('a'), pins }, [a, b, c], { shards: 8 });
     expect(next.owners.slice(0, 3)).toEqual(['b', 'b', 'b']);
@@ -134,19 +134,19 @@ describe('the assignment', () => {
     expect(next.pins).toEqual(pins);
   });
 
-  test('gives a pinned shard to others while its broker drains, and then gives it back', () => {
+  test('a pinned shard leaves its broker during a drain, and returns afterwards', () => {
     const pinned = assign({ owners: [], pins: { 0: 'b' } }, [a, b], { shards: 2 });
     const meanwhile = assign(pinned, [a, { ...b, draining: true }], { shards: 2 });
     expect(meanwhile.owners).toEqual(['a', 'a']);
     expect(assign(meanwhile, [a, b], { shards: 2 }).owners).toEqual(['b', 'a']);
   });
 
-  test('forgets a pin when its broker is gone', () => {
+  test('a pin is removed when its broker leaves', () => {
     const next = assign({ owners: ['b', 'a'], pins: { 0: 'b' } }, [a], { shards: 2 });
     expect(next).toEqual({ owners: ['a', 'a'], pins: {} });
   });
 
-  test('honours every pin to a broker that can take it', () => {
+  test('every pin to a broker that is not draining is honoured', () => {
     fc.assert(
       fc.property(someAssignment, someBrokers, shardCount, (previous, members, shards) => {
         const { owners } = assign(previous, members, { shards });
@@ -155,7 +155,7 @@ describe('the assignment', () => {
           ([shard, id]) => Number(shard) < shards && able.includes(id),
         );
         for (const [shard, id] of pins) expect(owners[Number(shard)]).toBe(id);
-        // Whoever has more than the fewest has it by pins alone, but for one.
+        // Only pins may give a broker more than one shard above the minimum.
         fc.pre(able.length > 0);
         const total = able.map((id) => owners.filter((owner) => owner === id).length);
         for (const [index, id] of able.entries()) {
@@ -166,7 +166,7 @@ describe('the assignment', () => {
     );
   });
 
-  test('of a hundred brokers that come and go moves only what it must', () => {
+  test('when one of a hundred brokers joins or leaves, at most its share of shards moves', () => {
     const shards = 256;
     fc.assert(
       fc.property(fc.array(fc.nat(149), { minLength: 20, maxLength: 40 }), (toggles) => {

@@ -5,7 +5,7 @@ import { anyWithRoom, loadScore, type LoadFigures } from '../../../../src/core/p
 const idle: LoadFigures = { activeAgents: 0, tasksPerSecond: 0, cpu: 0, memory: 0, eventLoopUtilization: 0 };
 const capacity = { activeAgents: 1000, tasksPerSecond: 200_000, cpu: 2, memory: 4e9 };
 
-describe('the load score', () => {
+describe('loadScore', () => {
   test.each<[string, Partial<LoadFigures>, number]>([
     ['nothing', {}, 0],
     ['agents', { activeAgents: 500 }, 0.5],
@@ -15,16 +15,16 @@ describe('the load score', () => {
     ['the event loop', { eventLoopUtilization: 0.9 }, 0.9],
     ['the scarcest of all', { activeAgents: 100, cpu: 1.5, memory: 1e9 }, 0.75],
     ['more than there is', { memory: 5e9 }, 1],
-  ])('is the share in use of %s', (_, figures, score) => {
+  ])('the load score is the used share of %s', (_, figures, score) => {
     expect(loadScore({ ...idle, ...figures }, capacity)).toBeCloseTo(score);
   });
 
-  test('leaves out what has no known limit', () => {
+  test('the load score ignores resources without a known limit', () => {
     const figures = { ...idle, activeAgents: 5, cpu: 1 };
     expect(loadScore(figures, { ...capacity, activeAgents: 0 })).toBe(0.5);
   });
 
-  test('is between 0 and 1, and does not fall when a figure rises', () => {
+  test('the load score is between 0 and 1, and monotonic in each metric', () => {
     const amount = fc.double({ min: 0, max: 1e12, noNaN: true });
     const figures = fc.record({
       activeAgents: amount,
@@ -46,14 +46,14 @@ describe('the load score', () => {
   });
 });
 
-describe('the broker for a session that has to go', () => {
+describe('pickByFreeCapacity', () => {
   const brokers = [
     { id: 'busy', loadScore: 0.75 },
     { id: 'idle', loadScore: 0 },
     { id: 'full', loadScore: 1 },
   ];
 
-  test('is any that has room, the more often the more it has', () => {
+  test('a broker is picked in proportion to its free capacity', () => {
     const chosen = Array.from({ length: 1000 }, (_, number) => anyWithRoom(brokers, number / 1000)!.id);
     const count = (id: string): number => chosen.filter((one) => one === id).length;
     expect(count('busy')).toBeGreaterThan(180);
@@ -61,7 +61,7 @@ describe('the broker for a session that has to go', () => {
     expect(count('full')).toBeLessThan(20);
   });
 
-  test('is a full one if there is no other, and none if there are none', () => {
+  test('a full broker is picked if there is no other, and none if there are no brokers', () => {
     expect(anyWithRoom([brokers[2]!], 0.999)?.id).toBe('full');
     expect(anyWithRoom([], 0)).toBeUndefined();
   });

@@ -36,7 +36,7 @@ describe('placement', () => {
     ['xagents_7', 'rest'],
     ['type:agents_7', 'rest'],
     ['agents_99999999999999999999', 'rest'],
-  ])('by a static range: %s → %s', (mailbox, pool) => {
+  ])('a range rule places %s in the pool %s', (mailbox, pool) => {
     expect(poolOf(mailbox, thousand)).toBe(pool);
   });
 
@@ -58,7 +58,7 @@ describe('placement', () => {
     ['dead:planner2', 'glob'],
     ['type:planner', 'rest'],
     ['*', 'rest'],
-  ])('by the glob of an agent id: %s → %s', (mailbox, pool) => {
+  ])('a glob over agent ids places %s in the pool %s', (mailbox, pool) => {
     const rules: PlacementRule[] = [
       { pool: 'exact', agents: 'planner' },
       { pool: 'glob', agents: 'plan*' },
@@ -73,7 +73,7 @@ describe('placement', () => {
     ['type:ocr~3', 'gpu'],
     ['type:ocr~x', 'rest'],
     ['ocr', 'rest'],
-  ])('by task type: %s → %s', (mailbox, pool) => {
+  ])('a glob over task types places %s in the pool %s', (mailbox, pool) => {
     expect(poolOf(mailbox, { pool: 'gpu', taskTypes: 'ocr' }, { pool: 'gpu', taskTypes: 'render-*' })).toBe(
       pool,
     );
@@ -85,11 +85,11 @@ describe('placement', () => {
     ['planner@us', 'rest'],
     ['planner', 'rest'],
     ['eu-west', 'rest'],
-  ])('by region: %s → %s', (mailbox, pool) => {
+  ])('a region rule places %s in the pool %s', (mailbox, pool) => {
     expect(poolOf(mailbox, { pool: 'europe', region: 'eu-west' })).toBe(pool);
   });
 
-  test('the first rule that matches counts, whatever its kind', () => {
+  test('the first matching rule applies, whatever its kind', () => {
     const range: PlacementRule = { pool: 'range', range: { prefix: 'a', first: 1, last: 5 } };
     const glob: PlacementRule = { pool: 'glob', agents: 'a?' };
     const exact: PlacementRule = { pool: 'exact', agents: 'a3' };
@@ -100,7 +100,7 @@ describe('placement', () => {
     expect(poolOf('a3', { ...exact, pool: 'first' }, exact)).toBe('first');
   });
 
-  test('says into how many mailboxes a capability is split', () => {
+  test('a placement has the number of partitions of a capability', () => {
     const ocr = { pool: 'gpu', taskTypes: 'ocr', spread: 4 };
     const table = new PlacementTable(document(ocr, { pool: 'gpu', taskTypes: '*' }));
     expect(table.place('type:ocr')).toEqual({ pool: 'gpu', spread: 4 });
@@ -109,7 +109,7 @@ describe('placement', () => {
     expect(table.place('ocr')).toEqual({ pool: 'rest', spread: 1 });
   });
 
-  test('the parts of a split capability are chosen by number', () => {
+  test('the partition of a capability is the number modulo the spread', () => {
     expect([0, 1, 2, 3, 4].map((number) => partition('type:ocr', 3, number))).toEqual([
       'type:ocr~0',
       'type:ocr~1',
@@ -129,11 +129,11 @@ describe('placement', () => {
     ['planner~3', undefined],
     ['blue\u001fplanner~3', undefined],
     ['dead:planner~3', undefined],
-  ])('%s is a part of %s', (mailbox, whole) => {
+  ])('the base of the partition %s is %s', (mailbox, whole) => {
     expect(laneOf(mailbox)?.base).toBe(whole);
   });
 
-  test('a table answers as trying one rule after the other does', () => {
+  test('the indexed table agrees with trying the rules one by one', () => {
     const pools = fc.constantFrom('one', 'two', 'three');
     const rule: fc.Arbitrary<PlacementRule> = fc.oneof(
       fc.record({
@@ -173,7 +173,7 @@ describe('placement', () => {
   });
 });
 
-/** What a rule means, spelled out. */
+/** A reference implementation of rule matching. */
 function matches(rule: PlacementRule, mailbox: string): boolean {
   const taskType = mailbox.startsWith('type:') ? mailbox.slice(5).split('~')[0]! : undefined;
   if ('taskTypes' in rule) return taskType !== undefined && globToRegExp(rule.taskTypes).test(taskType);
@@ -216,14 +216,14 @@ describe('placement rules', () => {
     ['rules[1].range.last', range('agents_', 3, Infinity)],
     ['rules[1]', { pool: 'a' } as PlacementRule],
     ['rules[1]', { pool: 'a', agents: '*', region: 'eu' }],
-  ])('are refused, naming %s', (field, rule) => {
+  ])('an invalid rule is refused, naming %s', (field, rule) => {
     const rules = document({ pool: 'a', agents: '*' }, rule);
     const refusal = expect.objectContaining({ code: 'invalid', field: `placement.${field}` });
     expect(() => checkPlacementRules(rules)).toThrow(refusal);
     expect(() => new PlacementTable(rules)).toThrow(refusal);
   });
 
-  test('are refused with the name that the caller gave them', () => {
+  test('errors in rules use the field name that the caller passed', () => {
     expect(() => checkPlacementRules({ ...document(), version: -1 }, 'spec.placement')).toThrow(
       expect.objectContaining({ code: 'invalid', field: 'spec.placement.version' }),
     );
@@ -236,7 +236,7 @@ describe('placement rules', () => {
     );
   });
 
-  test('that make sense are taken', () => {
+  test('valid rules are accepted', () => {
     const rules = document(
       range('agents_', 1, 1),
       { pool: 'a', taskTypes: '*', spread: 256 },

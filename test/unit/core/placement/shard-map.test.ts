@@ -30,8 +30,8 @@ function member(id: string, pool: string): PoolMember {
   return { id, pool, version: '1', draining: false };
 }
 
-describe('where mailboxes live', () => {
-  test('is the shard of their hash while there are no rules, however it is asked for', () => {
+describe('ShardMap', () => {
+  test('without rules, every lookup yields the hash of the name modulo the number of shards', () => {
     fc.assert(
       fc.property(fc.stringMatching(/^(reply:|dead:|type:)?[a-z]{1,9}$/), (mailbox) => {
         const plain = ShardMap.plain(16);
@@ -44,7 +44,7 @@ describe('where mailboxes live', () => {
     );
   });
 
-  test('is among the shards of the pool that the rules say, with their replies and dead letters', () => {
+  test('a mailbox, its replies and its dead letters live in the pool that the rules name', () => {
     const some = atlas({ pool: 'eu-west', region: 'eu-west' }, { pool: 'hot', taskTypes: 'ocr*' });
     const poolAt = (mailbox: string) => poolOf(POOLS, some.shardOf(mailbox))?.name;
     fc.assert(
@@ -59,18 +59,18 @@ describe('where mailboxes live', () => {
     );
   });
 
-  test('is the default pool if a rule names one of which nobody has heard', () => {
+  test('a mailbox lives in the default pool if its rule names an unknown pool', () => {
     expect(atlas({ pool: 'mars', agents: '*' }).shardOf('planner')).toBe(shardOf('planner', 16));
   });
 
-  test('is another one once the layout has changed', () => {
+  test('a change of the layout changes where a mailbox lives', () => {
     const one = ShardMap.plain(16);
     expect(one.isUntouched).toBe(true);
     one.change(atlas({ pool: 'hot', agents: 'planner' }).layout);
     expect([one.isUntouched, one.place('planner').pool]).toEqual([false, 'hot']);
   });
 
-  test('of the parts of a split capability are as many shards as there can be, and each task has one of them', () => {
+  test('the partitions of a capability use as many shards as possible, and each task maps to one of them', () => {
     const split = atlas({ pool: 'hot', taskTypes: 'ocr', spread: 8 });
     const lanes = split.partitions('type:ocr');
     expect(lanes).toEqual(Array.from({ length: 8 }, (_, number) => `type:ocr~${number}`));
@@ -89,7 +89,7 @@ describe('where mailboxes live', () => {
 });
 
 describe('pools', () => {
-  test('stand one behind the other, and only ever grow', () => {
+  test('pools have consecutive shard ranges, and are only ever appended', () => {
     const two = withPool(POOLS.slice(0, 1), 'eu-west', 4);
     expect(withPool(two, 'hot', 8)).toEqual(POOLS);
     expect(withPool(two, 'eu-west', 99)).toBe(two);
@@ -104,12 +104,12 @@ describe('pools', () => {
     expect(poolOf(POOLS, 28)).toBeUndefined();
   });
 
-  test('have no more shards than numbers', () => {
+  test('a pool is refused if the shard numbers would run out', () => {
     expect(() => withPool(POOLS, 'huge', MAX_SHARDS - 27)).toThrow(/ 65507 left/);
     expect(shardsOf(withPool(POOLS, 'huge', MAX_SHARDS - 28))).toBe(MAX_SHARDS);
   });
 
-  test('give their shards to their own brokers, as equally as they can', () => {
+  test('the shards of a pool are spread evenly over its own brokers', () => {
     const broker = fc.record({
       id: fc.stringMatching(/^[a-z]{3}$/),
       pool: fc.constantFrom('default', 'eu-west', 'hot'),
@@ -132,7 +132,7 @@ describe('pools', () => {
     );
   });
 
-  test('keep the pins of their shards, and leave those alone of pools that are not known yet', () => {
+  test('assignPools keeps pins, and the owners of shards in unknown pools', () => {
     const members = [member('a', 'eu-west'), member('b', 'eu-west'), member('c', 'default')];
     const before = assignPools(UNASSIGNED, members, LAYOUT);
     const pinned = assignPools({ ...before, pins: { 17: 'b', 18: 'b', 19: 'b' } }, members, LAYOUT);
@@ -143,7 +143,7 @@ describe('pools', () => {
     expect(partly.owners.slice(20)).toEqual(Array(8).fill('x'));
   });
 
-  test('wait for brokers of their own while a rule sends mailboxes there, and go to the default pool after that', () => {
+  test('a pool without brokers stays unassigned while a rule names it, and otherwise goes to the default pool', () => {
     const members = [member('a', 'default'), member('b', 'eu-west')];
     const hot = (...rules: PlacementRule[]) =>
       new Set(assignPools(UNASSIGNED, members, layout(...rules)).owners.slice(20));

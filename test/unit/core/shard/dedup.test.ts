@@ -7,7 +7,7 @@ import { hash128 } from '../../../../src/std/hash/murmur3.ts';
 
 type Id = readonly [number, number, number, number];
 
-/** They agree in their lowest bits, so that many of them start probing at the same place. */
+/** These ids share their lowest bits, so that many of them collide in the hash table. */
 const id = (number: number): Id => [0, 0, 0xffffffff, Math.imul(number, 32)];
 const known = (dedup: Dedup, number: number): boolean => dedup.find(...id(number)) >= 0;
 
@@ -24,8 +24,8 @@ function bytesOf(dedup: Dedup): number {
   return arrays.reduce((sum, { byteLength }) => sum + byteLength, 0);
 }
 
-describe('the known task ids', () => {
-  test('are the last accepted ones, in the order of acceptance', () => {
+describe('Dedup', () => {
+  test('the last `capacity` accepted ids are known', () => {
     const dedup = new Dedup(3);
     for (let number = 1; number <= 5; number++) dedup.finish(accept(dedup, id(number), number), number);
     expect([1, 2, 3, 4, 5].map((number) => known(dedup, number))).toEqual([false, false, true, true, true]);
@@ -33,7 +33,7 @@ describe('the known task ids', () => {
     expect(dedup.outcome(dedup.find(...id(4)))).toBe(4);
   });
 
-  test('and the live ones, however old', () => {
+  test('a live id is known, however old it is', () => {
     const dedup = new Dedup(2);
     const first = accept(dedup, id(1), 11);
     for (let number = 2; number <= 9; number++) dedup.finish(accept(dedup, id(number), number), 1);
@@ -55,7 +55,7 @@ describe('the known task ids', () => {
     expect([dedup.slot(entry), dedup.outcome(entry)]).toEqual([NOT_LIVE, 255]);
   });
 
-  test('an id that comes again while it is known changes nothing', () => {
+  test('admitting a known id changes nothing', () => {
     const dedup = new Dedup(2);
     const first = dedup.admit(...id(1));
     dedup.move(first, 11);
@@ -66,7 +66,7 @@ describe('the known task ids', () => {
     expect([1, 2, 3].map((number) => known(dedup, number))).toEqual([false, true, true]);
   });
 
-  test('an adopted id is known while live, and takes no place in the ring', () => {
+  test('an adopted id is known while it is live, and does not enter the ring', () => {
     const dedup = new Dedup(1);
     dedup.finish(accept(dedup, id(1), 1), 9);
     const copied = dedup.adopt(...id(2), 2);
@@ -75,7 +75,7 @@ describe('the known task ids', () => {
     expect(known(dedup, 2)).toBe(false);
   });
 
-  test('adopting a known id gives it a slot and leaves its place in the ring', () => {
+  test('adopting a known id gives it a slot and keeps its position in the ring', () => {
     const dedup = new Dedup(2);
     const entry = accept(dedup, id(1), 1);
     accept(dedup, id(2), 2);
@@ -89,7 +89,7 @@ describe('the known task ids', () => {
     expect(known(dedup, 1)).toBe(false);
   });
 
-  test('detaching ends a life and keeps the outcome of the one before', () => {
+  test('detaching an id keeps its previous outcome', () => {
     const dedup = new Dedup(2);
     const entry = accept(dedup, id(1), 1);
     dedup.finish(entry, 5);
@@ -101,7 +101,7 @@ describe('the known task ids', () => {
     expect(known(dedup, 2)).toBe(false);
   });
 
-  test('every word of an id counts', () => {
+  test('ids that differ in any one word are distinct', () => {
     const dedup = new Dedup();
     const ids: Id[] = [
       [1, 0, 0, 0],
@@ -115,7 +115,7 @@ describe('the known task ids', () => {
     expect(ids.map((words) => dedup.slot(dedup.find(...words)))).toEqual([0, 1, 2, 3, 4]);
   });
 
-  test('a large ring is exported, imported and goes on evicting in order', () => {
+  test('a large ring keeps its eviction order across export and import', () => {
     const dedup = new Dedup(1000);
     const out = new Uint32Array(4);
     const name = (number: number): Id => {
@@ -135,7 +135,7 @@ describe('the known task ids', () => {
     expect(copy.outcome(copy.find(...name(2000)))).toBe(2000 % 256);
   });
 
-  test('importing keeps what is live, and drops what only the former ring held', () => {
+  test('an import keeps live ids, and evicts those that only the former ring held', () => {
     const source = new Dedup(4);
     source.finish(accept(source, id(1), 1), 3);
     source.finish(accept(source, id(2), 2), 4);
@@ -154,7 +154,7 @@ describe('the known task ids', () => {
     expect(known(dedup, 9)).toBe(false);
   });
 
-  test('importing more than fits keeps the last ones', () => {
+  test('an import beyond the capacity keeps the newest ids', () => {
     const source = new Dedup(5);
     for (let number = 1; number <= 5; number++) accept(source, id(number), number);
     const dedup = new Dedup(2);
@@ -162,14 +162,14 @@ describe('the known task ids', () => {
     expect([3, 4, 5].map((number) => known(dedup, number))).toEqual([false, true, true]);
   });
 
-  test('what is not an exported ring is refused and changes nothing', () => {
+  test('a malformed ring is refused and changes nothing', () => {
     const dedup = new Dedup();
     accept(dedup, id(1), 1);
     expect(() => dedup.importRing(new Uint8Array(18))).toThrow(expect.objectContaining({ code: 'corrupt' }));
     expect(known(dedup, 1)).toBe(true);
   });
 
-  test('an imported ring may stand anywhere in a buffer', () => {
+  test('a ring can be imported from any offset in a buffer', () => {
     const source = new Dedup();
     source.finish(accept(source, id(7), 1), 2);
     const ring = source.exportRing();
@@ -180,7 +180,7 @@ describe('the known task ids', () => {
     expect(dedup.outcome(dedup.find(...id(7)))).toBe(2);
   });
 
-  test('take at most 60 bytes each, and none are leaked by turnover', () => {
+  test('an id takes at most 60 bytes, and turnover leaks no memory', () => {
     const dedup = new Dedup(20_000);
     for (let number = 0; number < 20_000; number++) {
       dedup.finish(accept(dedup, id(number), number), 1);
@@ -195,7 +195,7 @@ describe('the known task ids', () => {
     expect(bytesOf(dedup)).toBeLessThan(full * 1.3);
   });
 
-  test('leave room for others when they are forgotten, many at a time', () => {
+  test('the entries of evicted ids are reused', () => {
     const dedup = new Dedup(1);
     const wave = () => Array.from({ length: 10_000 }, (_, number) => dedup.adopt(...id(number), number));
     wave().forEach((entry) => dedup.detach(entry));
@@ -211,7 +211,7 @@ describe('the known task ids', () => {
   });
 });
 
-/** The same promises, kept in the most obvious way. */
+/** A naive reference implementation. */
 class Model {
   readonly live = new Map<number, number>();
   readonly outcomes = new Map<number, number>();
@@ -232,7 +232,7 @@ class Model {
     this.ring = this.ring.slice(-this.capacity);
   }
 
-  /** A life ends, with an outcome or without; what is in no ring is then forgotten. */
+  /** Ends a live id, with or without an outcome. */
   end(number: number, outcome?: number): void {
     this.live.delete(number);
     if (outcome !== undefined) this.outcomes.set(number, outcome);
@@ -243,7 +243,7 @@ class Model {
   }
 }
 
-describe('the known task ids, whatever happens', () => {
+describe('Dedup under random operations', () => {
   const operation = fc.record({
     act: fc.constantFrom(
       'accept',
@@ -260,7 +260,7 @@ describe('the known task ids, whatever happens', () => {
     value: fc.nat(255),
   });
 
-  test('are those of the model, at entries that never change', () => {
+  test('the known ids match a reference model, and their entries never change', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 40 }),
@@ -311,7 +311,7 @@ describe('the known task ids, whatever happens', () => {
     );
   });
 
-  test('stay right at the size of a busy shard', () => {
+  test('ids and entries stay correct over thousands of evictions', () => {
     const dedup = new Dedup(2000);
     const entries: number[] = [];
     const check = (accepted: number) => {

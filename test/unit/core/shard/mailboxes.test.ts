@@ -2,8 +2,8 @@ import { describe, expect, test } from '@jest/globals';
 import { Mailboxes } from '../../../../src/core/shard/mailboxes.ts';
 import { keptMailbox } from '../../../../src/core/mailbox-name.ts';
 
-describe('a mailbox', () => {
-  test('exists as long as somebody refers to it, under one number', () => {
+describe('Mailboxes', () => {
+  test('a mailbox keeps its id for as long as it is referenced', () => {
     const mailboxes = new Mailboxes();
     const id = mailboxes.acquire('planner');
     expect([mailboxes.acquire('planner'), mailboxes.find('planner'), mailboxes.name(id)]).toEqual([
@@ -20,7 +20,7 @@ describe('a mailbox', () => {
     expect(() => mailboxes.name(id)).toThrow(RangeError);
   });
 
-  test('that is gone leaves its number to another one', () => {
+  test('the id of a deleted mailbox is reused', () => {
     const mailboxes = new Mailboxes();
     const kept = mailboxes.acquire('kept');
     const gone = mailboxes.acquire('reply:gone#lane');
@@ -29,7 +29,7 @@ describe('a mailbox', () => {
     expect([mailboxes.isLane(gone), mailboxes.name(kept)]).toEqual([false, 'kept']);
   });
 
-  test("is a lane if it is a session's own part of an agent's replies", () => {
+  test('only the reply mailbox of a session is a reply queue', () => {
     const mailboxes = new Mailboxes();
     const lanes = ['reply:planner#7', 'reply:planner', 'planner', 'dead:reply:planner#7', 'type:c#'];
     expect(lanes.map((name) => mailboxes.isLane(mailboxes.acquire(name)))).toEqual([
@@ -47,13 +47,13 @@ describe('a mailbox', () => {
     [keptMailbox('planner'), false, true],
     ['dead:planner', false, false],
     ['planner', false, false],
-  ])('%s: for replies %s, of kept results %s', (name, isForReplies, isKept) => {
+  ])('the mailbox %s holds replies: %s, kept results: %s', (name, isForReplies, isKept) => {
     const mailboxes = new Mailboxes();
     const id = mailboxes.acquire(name);
     expect([mailboxes.isForReplies(id), mailboxes.isKept(id)]).toEqual([isForReplies, isKept]);
   });
 
-  test('of many keeps its figures when there come more', () => {
+  test('a mailbox keeps its counters when the table grows', () => {
     const mailboxes = new Mailboxes();
     const first = mailboxes.acquire('0');
     mailboxes.queued[first] = 3;

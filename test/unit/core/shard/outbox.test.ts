@@ -12,8 +12,8 @@ const parcel = (number: number, sequence = number): OutboxMessage => ({
 const numbers = (outbox: Outbox, destination: number): number[] =>
   outbox.pending(destination).map(({ number }) => number);
 
-describe('what is to be forwarded', () => {
-  test('waits in order, per shard, until it is marked as forwarded', () => {
+describe('sending', () => {
+  test('messages are pending in order, per destination, until they are marked as forwarded', () => {
     const outbox = new Outbox(2);
     for (const number of [1, 2, 3]) outbox.add(1, parcel(number));
     outbox.add(0, parcel(1));
@@ -22,7 +22,7 @@ describe('what is to be forwarded', () => {
     expect([outbox.issued(0), outbox.issued(1)]).toEqual([1, 3]);
   });
 
-  test('holds the log at the oldest record that has something of it', () => {
+  test('the oldest record with a pending message limits truncation', () => {
     const outbox = new Outbox(2);
     expect(outbox.oldest()).toBe(Infinity);
     outbox.add(1, parcel(1, 70));
@@ -32,7 +32,7 @@ describe('what is to be forwarded', () => {
     expect(outbox.oldest()).toBe(70);
   });
 
-  test('is not taken up again by a replay that begins after it was forwarded', () => {
+  test('a replay does not add messages again that were already forwarded', () => {
     const outbox = new Outbox(1);
     outbox.forwarded(0, 2);
     for (const number of [1, 2, 3]) outbox.add(0, parcel(number));
@@ -43,8 +43,8 @@ describe('what is to be forwarded', () => {
   });
 });
 
-describe('what is received', () => {
-  test('counts once, however often it comes', () => {
+describe('receiving', () => {
+  test('a message is accepted only once, however often it arrives', () => {
     const outbox = new Outbox(2);
     expect([1, 2, 2, 1, 3].map((number) => outbox.receive(1, number))).toEqual([
       true,
@@ -56,7 +56,7 @@ describe('what is received', () => {
     expect(outbox.receive(0, 1)).toBe(true);
   });
 
-  test('arrives exactly once, in order, over a sender that repeats and two shards that restart', () => {
+  test('messages arrive exactly once and in order, despite retries and restarts of both shards', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(5), { maxLength: 100 }), (steps) => {
         let sender = new Outbox(1);
@@ -86,7 +86,7 @@ describe('what is received', () => {
     );
   });
 
-  test('and forwarded marks of a checkpoint raise the known ones, and never lower them', () => {
+  test('restoring a checkpoint raises the high-water marks, and never lowers them', () => {
     const outbox = new Outbox(2);
     outbox.forwarded(0, 9);
     outbox.receive(1, 9);

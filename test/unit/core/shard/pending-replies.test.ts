@@ -3,8 +3,8 @@ import { PendingReplies } from '../../../../src/core/shard/pending-replies.ts';
 
 const asked = (mailbox: string, requester = 'planner') => ({ mailbox, type: 'ocr', requester });
 
-describe('who asked for a task that nobody acknowledges', () => {
-  test('is known by its id, in that mailbox or in any', () => {
+describe('PendingReplies', () => {
+  test('a pending reply is found by task id, in one mailbox or in any', () => {
     const awaiting = new PendingReplies();
     awaiting.add('1', asked('a'));
     awaiting.add('1', asked('b'));
@@ -16,7 +16,7 @@ describe('who asked for a task that nobody acknowledges', () => {
     ]);
   });
 
-  test('is forgotten per mailbox when the last result has come', () => {
+  test('a pending reply is deleted per mailbox', () => {
     const awaiting = new PendingReplies();
     for (const mailbox of ['a', 'b']) awaiting.add('1', asked(mailbox));
     awaiting.delete('1', 'a');
@@ -27,14 +27,14 @@ describe('who asked for a task that nobody acknowledges', () => {
     expect([awaiting.size, [...awaiting.entries()]]).toEqual([0, []]);
   });
 
-  test('is whoever asked last, and is not counted twice', () => {
+  test('adding the same id and mailbox again replaces the pending reply', () => {
     const awaiting = new PendingReplies();
     awaiting.add('1', asked('a', 'before'));
     awaiting.add('1', asked('a', 'now'));
     expect([awaiting.size, awaiting.get('1')]).toEqual([1, asked('a', 'now')]);
   });
 
-  test('is forgotten when too many others have asked since', () => {
+  test('the oldest pending reply is evicted at the capacity', () => {
     const awaiting = new PendingReplies(2);
     for (const id of ['1', '2', '1', '3']) awaiting.add(id, asked('a'));
     expect([...awaiting.entries()].map(([id]) => id)).toEqual(['1', '3']);
@@ -45,7 +45,7 @@ describe('who asked for a task that nobody acknowledges', () => {
   test.each([
     ['tasks', 'x'],
     ['long names', 'x'.repeat(200)],
-  ])('is not forgotten because another namespace has asked for many %s', (_, name) => {
+  ])('a pending reply is not evicted because another namespace has many %s', (_, name) => {
     const awaiting = new PendingReplies(100, 10_000);
     awaiting.add('1', asked('globex\u001fa'));
     for (let number = 0; number < 1000; number++) awaiting.add(`${name}${number}`, asked('acme\u001fa'));
@@ -57,7 +57,7 @@ describe('who asked for a task that nobody acknowledges', () => {
     expect([...again.entries()]).toEqual([...awaiting.entries()]);
   });
 
-  test('is what a naive model says, however many have come and gone', () => {
+  test('the entries match a naive model over many additions and deletions', () => {
     const awaiting = new PendingReplies(50);
     let model: [string, string][] = [];
     for (let turn = 0; turn < 20_000; turn++) {
@@ -77,7 +77,7 @@ describe('who asked for a task that nobody acknowledges', () => {
     }
   });
 
-  test('comes out of its own entries just as it was', () => {
+  test('adding the entries to a new instance reproduces them', () => {
     const awaiting = new PendingReplies(4);
     for (const [id, mailbox] of ['1a', '2a', '1b', '3a', '2b', '4a'] as const)
       awaiting.add(id!, asked(mailbox!));
@@ -87,7 +87,7 @@ describe('who asked for a task that nobody acknowledges', () => {
     expect([...again.entries()]).toEqual([...awaiting.entries()]);
   });
 
-  test('with long names is fewer, so that a checkpoint of all fits into a record', () => {
+  test('fewer entries are kept if names are long, so that their checkpoint fits into a record', () => {
     const awaiting = new PendingReplies();
     const long = 'ü'.repeat(250);
     for (let number = 0; number < 10_000; number++)

@@ -40,21 +40,21 @@ class Shard {
   }
 }
 
-/** As they are to be delivered. */
+/** Sorts slots into delivery order. */
 function order(waiting: readonly number[], { state: { tasks } }: Shard): number[] {
   return waiting.toSorted(
     (a, b) => tasks.priority[b]! - tasks.priority[a]! || tasks.order[a]! - tasks.order[b]!,
   );
 }
 
-describe('the next task of a mailbox', () => {
-  test('is of the highest priority, and among those the one that was accepted first', () => {
+describe('ReadyQueues', () => {
+  test('tasks are ordered by priority, then by acceptance', () => {
     const shard = new Shard();
     const [low, usual, urgent, other] = [0, 1, 4, 1].map((priority) => shard.arrive({ priority }));
     expect(shard.takeAll()).toEqual([urgent, usual, other, low]);
   });
 
-  test('is one that came back, before those that were accepted after it', () => {
+  test('a requeued task precedes those that were accepted after it', () => {
     const shard = new Shard();
     const [first, second, third] = [shard.arrive(), shard.arrive(), shard.arrive()];
     expect([shard.take(), shard.take()]).toEqual([first, second]);
@@ -63,7 +63,7 @@ describe('the next task of a mailbox', () => {
     expect(shard.takeAll()).toEqual([first, second, third]);
   });
 
-  test('is nothing of another mailbox', () => {
+  test('each mailbox has its own queue', () => {
     const shard = new Shard();
     const mine = shard.arrive({ mailbox: 'planner' });
     const others = shard.arrive({ mailbox: 'coder', priority: 4 });
@@ -72,7 +72,7 @@ describe('the next task of a mailbox', () => {
     expect(shard.ready.peek(999)).toBe(NONE);
   });
 
-  test('stays until it is taken, and is not there twice', () => {
+  test('peeking does not remove a task, and removing it twice is harmless', () => {
     const shard = new Shard();
     const slot = shard.arrive();
     expect([shard.ready.peek(shard.mailbox()), shard.ready.peek(shard.mailbox())]).toEqual([slot, slot]);
@@ -82,7 +82,7 @@ describe('the next task of a mailbox', () => {
     expect([shard.ready.has(slot), shard.ready.count(shard.mailbox())]).toEqual([false, 0]);
   });
 
-  test('is none of those that were set aside, until their type is woken or they are reconsidered', () => {
+  test('parked tasks are skipped until their type is unparked or they are reconsidered', () => {
     const shard = new Shard();
     const { ready } = shard;
     const [song, picture, other, last] = ['sing', 'paint', 'sing', 'paint'].map((type) =>
@@ -101,7 +101,7 @@ describe('the next task of a mailbox', () => {
     expect(shard.takeAll()).toEqual([song, picture, other, last]);
   });
 
-  test('does not sleep behind a task that is gone, nor behind one that comes after it', () => {
+  test('a task is not parked behind a removed task or a task that follows it', () => {
     const shard = new Shard();
     const { ready } = shard;
     const [first, second] = [shard.arrive(), shard.arrive()];
@@ -114,7 +114,7 @@ describe('the next task of a mailbox', () => {
     expect(shard.takeAll()).toEqual([second]);
   });
 
-  test('need not be the one that has waited longest', () => {
+  test('oldest returns the earliest acceptance time, wherever that task is queued', () => {
     const shard = new Shard();
     const arrive = (priority: number, at: number): number => {
       const slot = shard.arrive({ priority });
@@ -143,7 +143,7 @@ describe('the next task of a mailbox', () => {
     expect(oldest()).toBe(Infinity);
   });
 
-  test('is the same whatever was set aside in between', () => {
+  test('parking and unparking does not change the order', () => {
     const operation = fc.tuple(fc.nat(4), fc.nat(1000), fc.nat(4), fc.constantFrom('a', 'b', 'c'));
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 150 }), (operations) => {
@@ -182,7 +182,7 @@ describe('the next task of a mailbox', () => {
     );
   });
 
-  test('is what a naive model says, whatever comes, is taken, comes back late, or is cancelled', () => {
+  test('the order matches a naive model under random arrivals, deliveries, requeues and cancellations', () => {
     const operation = fc.tuple(fc.nat(6), fc.nat(1000), fc.nat(4), fc.nat(2));
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 200 }), (operations) => {
@@ -231,8 +231,8 @@ describe('the next task of a mailbox', () => {
   });
 });
 
-describe('after a replay', () => {
-  test('the queues have what is queued and due, in order; what is not due is told of', () => {
+describe('rebuilding after a replay', () => {
+  test('a rebuild queues the due tasks in order, and reports those that are not due', () => {
     const shard = new Shard();
     const slots = [{}, { notBefore: 500 }, { priority: 4 }, { notBefore: 501 }, {}].map((sketch) =>
       shard.feeder.task(sketch),
@@ -245,7 +245,7 @@ describe('after a replay', () => {
     expect(shard.takeAll()).toEqual([slots[2], slots[0], slots[1]]);
   });
 
-  test('the slots say nothing of the order', () => {
+  test('a rebuild orders tasks by acceptance, not by slot', () => {
     const shard = new Shard();
     const first = shard.feeder.task();
     const second = shard.feeder.task();

@@ -11,7 +11,7 @@ test('the status of a record from before the first one is unknown', () => {
   expect(duplicates.statusOf(orderOf(5, 0), TAG)).toBe(DuplicateStatus.created);
 });
 
-test('a status is right or unknown, and it is known for the records within the capacity', () => {
+test('a status is correct or unknown, and it is known for the records within the capacity', () => {
   const capacity = 4;
   const records = fc.array(fc.array(fc.boolean(), { maxLength: 12 }), { maxLength: 20 });
   fc.assert(

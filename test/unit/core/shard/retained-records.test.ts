@@ -3,8 +3,8 @@ import fc from 'fast-check';
 import { RetainedRecords } from '../../../../src/core/shard/retained-records.ts';
 import { NONE, orderOf } from '../../../../src/core/shard/task-table.ts';
 
-describe("the log's records that still hold something", () => {
-  test('keep their bytes until the last task has gone', () => {
+describe('RetainedRecords', () => {
+  test('a record keeps its bytes until its last task is released', () => {
     const batches = new RetainedRecords();
     const id = batches.open(5, new Uint8Array(100), 2);
     batches.retain(id);
@@ -15,7 +15,7 @@ describe("the log's records that still hold something", () => {
     expect(() => batches.bytes(id)).toThrow(RangeError);
   });
 
-  test('say where a task of theirs is, by sequence and index', () => {
+  test('the slot of a task is found by sequence number and index', () => {
     const batches = new RetainedRecords();
     const id = batches.open(5, new Uint8Array(9), 3);
     expect(batches.place(id, orderOf(5, 2), 44)).toBe(true);
@@ -25,7 +25,7 @@ describe("the log's records that still hold something", () => {
     expect(batches.slotAt(5, 2)).toBe(NONE);
   });
 
-  test("of an owner's record, the order of a task says nothing", () => {
+  test('a task in an owner record is not found by its order', () => {
     const batches = new RetainedRecords();
     const id = batches.open(9, new Uint8Array(9), 0);
     expect(batches.place(id, orderOf(5, 2), 44)).toBe(false);
@@ -33,7 +33,7 @@ describe("the log's records that still hold something", () => {
     expect(Array.from(batches.placed(id))).toEqual([44]);
   });
 
-  test('the oldest of them is the one with the lowest sequence, in whatever order they end', () => {
+  test('oldest returns the live record with the lowest sequence number, in whatever order records are released', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(1000), { maxLength: 300 }), (picks) => {
         const batches = new RetainedRecords();
@@ -55,7 +55,7 @@ describe("the log's records that still hold something", () => {
     );
   });
 
-  test('the numbers of thousands of short-lived ones stay small', () => {
+  test('the ids of short-lived records are reused', () => {
     const batches = new RetainedRecords();
     let highest = 0;
     for (let sequence = 1; sequence <= 10_000; sequence++) {

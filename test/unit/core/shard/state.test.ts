@@ -23,7 +23,7 @@ class Shard {
     return id < 0 ? [] : [...this.state.leasesOf(id)].sort();
   }
 
-  /** The mailbox and what it says of itself. */
+  /** The counters of the mailbox. */
   figures(name: string): Record<string, number> | undefined {
     const { mailboxes } = this.state;
     const id = mailboxes.find(name);
@@ -32,8 +32,8 @@ class Shard {
   }
 }
 
-describe('a task', () => {
-  test('is found by its full name only: an order that is used again never hits another one', () => {
+describe('tasks', () => {
+  test('a task is found only by order and tag, so a reused order never matches another task', () => {
     const { state, feeder } = new Shard();
     const [slot, other] = feeder.record({}, {});
     expect([state.find(orderOf(1, 0), 7), state.find(orderOf(1, 1), 7)]).toEqual([slot, other]);
@@ -43,7 +43,7 @@ describe('a task', () => {
     expect(state.find(orderOf(1, 0), 7, slot)).toBe(NONE);
   });
 
-  test('of a known id is not taken twice, whether the first one lives or not', () => {
+  test('a task with a known id is not enqueued, whether the first one is live or finished', () => {
     const { state, feeder } = new Shard();
     const slot = feeder.task({ id: 1 });
     expect(feeder.task({ id: 1 })).toBe(NONE);
@@ -52,7 +52,7 @@ describe('a task', () => {
     expect(state.dedup.outcome(state.dedup.find(1, 0, 0, 1))).toBe(Outcome.cancelled);
   });
 
-  test('is leased by one session at a time, and each lease is a delivery', () => {
+  test('a task is leased to one session at a time, and each lease counts as a delivery', () => {
     const shard = new Shard();
     const slot = shard.feeder.task();
     shard.lease(slot, 'first');
@@ -62,7 +62,7 @@ describe('a task', () => {
     expect(shard.figures('planner')).toEqual({ queued: 0, leased: 1, bytes: 10 });
   });
 
-  test('that is released waits for its time; only a failure counts as an attempt', () => {
+  test('a released task keeps its back-off, and only a failure counts as an attempt', () => {
     const shard = new Shard();
     const { tasks } = shard.state;
     const slot = shard.feeder.task();
@@ -77,7 +77,7 @@ describe('a task', () => {
     expect(tasks.attempts[slot]).toBe(255);
   });
 
-  test('that is given up moves to the dead letters of its mailbox, and back when it is revived', () => {
+  test('a dead-lettered task moves to the dead-letter mailbox, and back when it is redriven', () => {
     const shard = new Shard();
     const { state } = shard;
     const slot = shard.feeder.task({ deadline: 900, flags: Flag.deadline | Flag.answers });
@@ -104,7 +104,7 @@ describe('a task', () => {
   });
 });
 
-describe('the cut of the log', () => {
+describe('the truncation point', () => {
   function checkpointed(): Shard {
     const shard = new Shard();
     shard.state.checkpointCut = 100;
@@ -112,7 +112,7 @@ describe('the cut of the log', () => {
     return shard;
   }
 
-  test('is never above what was not repeated by a checkpoint, nor above the last owner record', () => {
+  test('the log is never truncated past the checkpoint floor or the last owner record', () => {
     expect(new ShardState(1).truncationPoint()).toBe(0);
     const { state } = checkpointed();
     expect(state.truncationPoint()).toBe(90);
@@ -120,7 +120,7 @@ describe('the cut of the log', () => {
     expect(state.truncationPoint()).toBe(80);
   });
 
-  test('is never above a record with a live task, or one with a parcel that was not forwarded', () => {
+  test('the log is never truncated past a live task or a pending outbox message', () => {
     const { state, feeder } = checkpointed();
     const [first, second] = [feeder.task(), feeder.task()];
     expect(state.truncationPoint()).toBe(1);
@@ -133,7 +133,7 @@ describe('the cut of the log', () => {
     expect(state.truncationPoint()).toBe(40);
   });
 
-  test('moves on when the bytes of a task stand elsewhere, where it is found as before', () => {
+  test('relocating a task advances the truncation point, and the task is still found', () => {
     const { state, feeder } = checkpointed();
     const slot = feeder.task();
     const copy = state.batches.open(50, new Uint8Array(30), 0);
@@ -153,7 +153,7 @@ describe('the cut of the log', () => {
   });
 });
 
-test('the figures are the sums of the tasks, whatever happens to them', () => {
+test('the counters equal the sums over the tasks after any operations', () => {
   const operation = fc.tuple(fc.nat(7), fc.nat(1000), fc.nat(2));
   fc.assert(
     fc.property(fc.array(operation, { maxLength: 120 }), (operations) => {
@@ -203,7 +203,7 @@ test('the figures are the sums of the tasks, whatever happens to them', () => {
   );
 });
 
-test('an epoch outranks those of lower assignments, and lower ones of its own', () => {
+test('epochs are ordered by revision, then by counter', () => {
   const epoch = (revision: number, counter: number) => ({ revision, counter });
   expect(outranks(epoch(2, 0), epoch(1, 9))).toBe(true);
   expect(outranks(epoch(1, 2), epoch(1, 1))).toBe(true);

@@ -40,29 +40,29 @@ class Desk {
     return attachment;
   }
 
-  /** Hands a task out. */
+  /** Delivers a task to the chosen worker. */
   give(type = '', ready = always): Attachment | undefined {
     const worker = this.subscriptions.choose(MAILBOX, type, ready);
     if (worker) worker.inFlight++;
     return worker;
   }
 
-  /** Takes one back. */
+  /** Settles one task of the worker. */
   settle(worker: Attachment): void {
     worker.inFlight--;
     this.subscriptions.credited(worker);
   }
 }
 
-describe('the worker that gets the next task', () => {
-  test('is each in its turn', () => {
+describe('choosing a worker', () => {
+  test('workers are chosen round-robin', () => {
     const desk = new Desk();
     const workers = [desk.attach(), desk.attach(), desk.attach()];
     const given = Array.from({ length: 9 }, () => desk.give());
     expect(given.map((worker) => workers.indexOf(worker!))).toEqual([0, 1, 2, 0, 1, 2, 0, 1, 2]);
   });
 
-  test('has free credit; one that is full has its turn again when it has settled something', () => {
+  test('a worker without credit is skipped until it has settled a task', () => {
     const desk = new Desk();
     const [small, large] = [desk.attach({ window: 1 }), desk.attach()];
     expect([desk.give(), desk.give(), desk.give()]).toEqual([small, large, large]);
@@ -71,7 +71,7 @@ describe('the worker that gets the next task', () => {
     expect(small.inFlight).toBe(1);
   });
 
-  test('is nobody when nobody is attached, has credit, takes the type, or is ready', () => {
+  test('no worker is chosen if none is attached, has credit, accepts the type, or is ready', () => {
     const desk = new Desk();
     expect(desk.give()).toBeUndefined();
     const worker = desk.attach({ window: 1, types: new Set(['ocr']) });
@@ -86,7 +86,7 @@ describe('the worker that gets the next task', () => {
   });
 
   test.each<Balance>(['round-robin', 'capacity'])(
-    'is found without a look at those that can take nothing, however many they are (%s)',
+    'workers that are not ready are checked only once, however many there are (%s)',
     (balance) => {
       const desk = new Desk(balance);
       const away = new Set(Array.from({ length: 1000 }, () => desk.attach()));
@@ -98,7 +98,7 @@ describe('the worker that gets the next task', () => {
     },
   );
 
-  test('takes the type, and does not cost the others their turns', () => {
+  test('a worker that does not accept the type is skipped without losing its position', () => {
     const desk = new Desk();
     const [any, ocr, speech] = [
       desk.attach(),
@@ -113,7 +113,7 @@ describe('the worker that gets the next task', () => {
     ]);
   });
 
-  test('by capacity, is the one with the largest share of its window free', () => {
+  test('with capacity balancing, the worker with the largest free share of its window is chosen', () => {
     const desk = new Desk('capacity');
     const [busy, idle, huge] = [
       desk.attach({ window: 10, inFlight: 9 }),
@@ -124,14 +124,14 @@ describe('the worker that gets the next task', () => {
     expect(busy.inFlight).toBe(9);
   });
 
-  test('by capacity, equals take turns', () => {
+  test('with capacity balancing, equal workers are chosen round-robin', () => {
     const desk = new Desk('capacity');
     const workers = Array.from({ length: 4 }, () => desk.attach({ window: 8 }));
     for (let task = 0; task < 16; task++) desk.give();
     expect(workers.map(({ inFlight }) => inFlight)).toEqual([4, 4, 4, 4]);
   });
 
-  test('is never one that was taken away in the middle of a round', () => {
+  test('a worker that is removed in the middle of a round is never chosen', () => {
     const desk = new Desk();
     const workers = Array.from({ length: 5 }, () => desk.attach());
     expect([desk.give(), desk.give()]).toEqual([workers[0], workers[1]]);
@@ -141,7 +141,7 @@ describe('the worker that gets the next task', () => {
     expect([desk.give(), desk.give(), desk.give()]).toEqual([workers[3], workers[4], workers[0]]);
   });
 
-  test('is fit for it, and there is one whenever somebody is, whoever comes and goes', () => {
+  test('an eligible worker is chosen whenever there is one, under random attaches and detaches', () => {
     const types = ['ocr', 'speech', 'text'];
     const operation = fc.tuple(fc.nat(5), fc.nat(1000), fc.subarray(types), fc.nat(3));
     const balance = fc.constantFrom<Balance>('round-robin', 'capacity');
@@ -169,8 +169,8 @@ describe('the worker that gets the next task', () => {
               one.inFlight < one.window && takes(one, type) && !asleep.has(one);
             const candidates = workers.filter(fit);
             const chosen = desk.give(type, (one) => !asleep.has(one));
-            if (chosen) ok(candidates.includes(chosen), 'it is not fit');
-            else ok(candidates.length === 0, 'somebody was passed over');
+            if (chosen) ok(candidates.includes(chosen), 'an ineligible worker was chosen');
+            else ok(candidates.length === 0, 'an eligible worker was skipped');
           }
           const { subscriptions } = desk;
           expect(subscriptions.workers(MAILBOX).map(idOf).sort()).toEqual(workers.map(idOf).sort());
@@ -183,8 +183,8 @@ describe('the worker that gets the next task', () => {
   });
 });
 
-describe('who is attached', () => {
-  test('is known by number, and a number is used again when its holder has gone', () => {
+describe('attachments', () => {
+  test('an attachment is found by its id, which is reused after its removal', () => {
     const desk = new Desk();
     const [first, second] = [desk.attach(), desk.attach({ listener: true })];
     expect(desk.subscriptions.get(first.id)).toBe(first);
@@ -196,7 +196,7 @@ describe('who is attached', () => {
     expect(desk.attach().id).not.toBe(second.id);
   });
 
-  test('is told by kind; a mailbox is listed as long as there is somebody', () => {
+  test('workers and listeners are listed separately, and a mailbox is listed while it has either', () => {
     const desk = new Desk();
     const { subscriptions } = desk;
     expect([subscriptions.workers(MAILBOX), [...subscriptions.mailboxes()]]).toEqual([[], []]);
@@ -212,7 +212,7 @@ describe('who is attached', () => {
     expect([...subscriptions.mailboxes()]).toEqual([]);
   });
 
-  test('makes a mailbox a filtered one as long as somebody takes only some types', () => {
+  test('a mailbox is filtered while any attachment accepts only some types', () => {
     const desk = new Desk();
     desk.attach();
     const picky = desk.attach({ listener: true, types: new Set(['ocr']) });

@@ -2,16 +2,16 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { orderOf, RECORD_TASKS, TaskTable } from '../../../../src/core/shard/task-table.ts';
 
-describe('the name of a task in the log', () => {
-  test('is one exact number that grows with the sequence, then with the index', () => {
+describe('orderOf', () => {
+  test('an order is an exact number that grows with the sequence number, then with the index', () => {
     const last = 2 ** 40 - 1;
     expect(orderOf(last, RECORD_TASKS - 1)).toBe(Number.MAX_SAFE_INTEGER);
     expect(orderOf(8, 0)).toBe(orderOf(7, RECORD_TASKS - 1) + 1);
   });
 });
 
-describe('the table of tasks', () => {
-  test('keeps what it holds while it grows', () => {
+describe('TaskTable', () => {
+  test('the table keeps its contents when it grows', () => {
     const table = new TaskTable();
     for (let order = 1; order <= 5000; order++) {
       const slot = table.take(order);
@@ -30,7 +30,7 @@ describe('the table of tasks', () => {
     expect(table.capacity).toBeGreaterThanOrEqual(table.end);
   });
 
-  test('says that a slot holds a task only as long as it does', () => {
+  test('a slot holds a task only until it is freed', () => {
     const table = new TaskTable();
     const slot = table.take(42);
     expect([table.holds(slot, 42), table.holds(slot, 43), table.holds(slot + 1, 42)]).toEqual([
@@ -43,7 +43,7 @@ describe('the table of tasks', () => {
     expect([table.take(43), table.holds(slot, 42), table.holds(slot, 43)]).toEqual([slot, false, true]);
   });
 
-  test('keeps the tasks of a backlog together, however long its mailboxes are served at different times', () => {
+  test('the slots of a backlog stay adjacent, even if its mailboxes are served at different times', () => {
     const table = new TaskTable();
     const mailboxes: number[][] = [[], [], []];
     const arrive = (each: number): void => {
@@ -59,13 +59,13 @@ describe('the table of tasks', () => {
     expect(leaps.length).toBeLessThan(10);
   });
 
-  test('goes back to its first slots when a backlog is gone', () => {
+  test('allocation returns to the first slots after a backlog is cleared', () => {
     const table = new TaskTable();
     for (const slot of Array.from({ length: 1000 }, () => table.take(1))) table.give(slot);
     expect([table.take(1), table.take(2)]).toEqual([0, 1]);
   });
 
-  test('never gives a slot to two tasks, and needs at most a quarter more than were ever in use', () => {
+  test('a slot is never allocated twice, and the table uses at most a quarter more slots than its peak', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(1000), { maxLength: 300 }), (picks) => {
         const table = new TaskTable();
