@@ -48,8 +48,8 @@ func until(t *testing.T, what string, is func() bool) {
 }
 
 func TestResultAndProgressReachWhoAsked(t *testing.T) {
-	counter, author := join(t, address, "counter"), join(t, address, "author")
-	employ(t, counter, "type:count-words", func(_ context.Context, task *Task) (any, error) {
+	counter, author := connectAgent(t, address, "counter"), connectAgent(t, address, "author")
+	startWorker(t, counter, "type:count-words", func(_ context.Context, task *Task) (any, error) {
 		task.Progress(50, "counting", map[string]int{"so far": 1})
 		return map[string]int{"words": len(strings.Fields(string(task.Payload)))}, nil
 	}, nil)
@@ -71,15 +71,15 @@ func TestResultAndProgressReachWhoAsked(t *testing.T) {
 }
 
 func TestDecodeReadsWhatWasGiven(t *testing.T) {
-	client := join(t, address, "reader")
-	employ(t, client, "reader", func(_ context.Context, task *Task) (any, error) {
+	client := connectAgent(t, address, "reader")
+	startWorker(t, client, "reader", func(_ context.Context, task *Task) (any, error) {
 		var text string
 		err := task.Decode(&text)
 		return text, err
 	}, nil)
 	for _, payload := range []any{"a text", json.RawMessage(`"a text"`)} {
 		var text string
-		if err := ask(t, client, TaskInput{To: "reader", Payload: payload}).Decode(&text); text != "a text" || err != nil {
+		if err := mustRequest(t, client, TaskInput{To: "reader", Payload: payload}).Decode(&text); text != "a text" || err != nil {
 			t.Error(text, err)
 		}
 	}
@@ -87,9 +87,9 @@ func TestDecodeReadsWhatWasGiven(t *testing.T) {
 
 func TestRequestAndHandlerOutliveKilledBroker(t *testing.T) {
 	b := startBroker(t)
-	thinker, asker := join(t, b.address, "thinker"), join(t, b.address, "asker")
+	thinker, asker := connectAgent(t, b.address, "thinker"), connectAgent(t, b.address, "asker")
 	begun, done := make(chan bool, 10), make(chan bool)
-	employ(t, thinker, "type:think", func(ctx context.Context, _ *Task) (any, error) {
+	startWorker(t, thinker, "type:think", func(ctx context.Context, _ *Task) (any, error) {
 		begun <- true
 		select {
 		case <-done:
@@ -103,7 +103,7 @@ func TestRequestAndHandlerOutliveKilledBroker(t *testing.T) {
 		b.restart(t)
 		close(done)
 	}()
-	result := ask(t, asker, TaskInput{To: "type:think"})
+	result := mustRequest(t, asker, TaskInput{To: "type:think"})
 	if result.Attempts != 1 || len(begun) != 0 || string(result.Payload) != "thought" {
 		t.Errorf("%d more calls: %+v", len(begun), result)
 	}
@@ -111,9 +111,9 @@ func TestRequestAndHandlerOutliveKilledBroker(t *testing.T) {
 
 func TestWhatIsSaidWithoutBrokerIsDoneWhenItIsBack(t *testing.T) {
 	b := startBroker(t)
-	client := join(t, b.address, "ann")
+	client := connectAgent(t, b.address, "ann")
 	finish := make(chan bool)
-	employ(t, client, "ann", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "ann", func(_ context.Context, task *Task) (any, error) {
 		if string(task.Payload) == "slow" {
 			task.Progress(1, "begun", nil)
 			<-finish
@@ -141,18 +141,18 @@ func TestWhatIsSaidWithoutBrokerIsDoneWhenItIsBack(t *testing.T) {
 
 func TestCutConnectionsLoseAndDoubleNothing(t *testing.T) {
 	network := startProxy(t, address)
-	client := join(t, network.address, "cut")
+	client := connectAgent(t, network.address, "cut")
 	var mu sync.Mutex
 	seen := map[string]int{}
-	employ(t, client, "cut", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "cut", func(_ context.Context, task *Task) (any, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		seen[string(task.Payload)]++
 		return nil, nil
 	}, nil)
-	var publishing sync.WaitGroup
+	var startPublishSpan sync.WaitGroup
 	for n := range 300 {
-		publishing.Go(func() {
+		startPublishSpan.Go(func() {
 			if _, err := client.Publish(t.Context(), TaskInput{To: "cut", Payload: fmt.Sprint(n)}); err != nil {
 				t.Error(err)
 			}
@@ -162,7 +162,7 @@ func TestCutConnectionsLoseAndDoubleNothing(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 		}
 	}
-	publishing.Wait()
+	startPublishSpan.Wait()
 	until(t, "all are done", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
@@ -178,22 +178,22 @@ func TestCutConnectionsLoseAndDoubleNothing(t *testing.T) {
 func TestDeadConnectionIsNoticed(t *testing.T) {
 	b := startBroker(t, "--session-heartbeat-ms", "300ms")
 	network := startProxy(t, b.address)
-	worker, asker := join(t, network.address, "worker"), join(t, b.address, "asker")
-	employ(t, worker, "worker", func(_ context.Context, task *Task) (any, error) {
+	worker, asker := connectAgent(t, network.address, "worker"), connectAgent(t, b.address, "asker")
+	startWorker(t, worker, "worker", func(_ context.Context, task *Task) (any, error) {
 		task.Progress(1, "begun", nil)
 		network.stall()
 		return "done", nil
 	}, nil)
-	if result := ask(t, asker, TaskInput{To: "worker"}); result.Attempts != 1 {
+	if result := mustRequest(t, asker, TaskInput{To: "worker"}); result.Attempts != 1 {
 		t.Errorf("%+v", result)
 	}
 }
 
 func TestErrorsOfHandlers(t *testing.T) {
-	client := join(t, address, "faulty")
+	client := connectAgent(t, address, "faulty")
 	later := make(chan bool, 1)
 	later <- true
-	employ(t, client, "faulty", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "faulty", func(_ context.Context, task *Task) (any, error) {
 		what := string(task.Payload)
 		select {
 		case <-later:
@@ -238,11 +238,11 @@ func TestErrorsOfHandlers(t *testing.T) {
 }
 
 func TestFailureOfAnotherAgentIsFinal(t *testing.T) {
-	client := join(t, address, "outer")
-	employ(t, client, "type:inner", func(context.Context, *Task) (any, error) {
+	client := connectAgent(t, address, "outer")
+	startWorker(t, client, "type:inner", func(context.Context, *Task) (any, error) {
 		return nil, Permanent(errors.New("no idea"))
 	}, nil)
-	employ(t, client, "outer", func(ctx context.Context, _ *Task) (any, error) {
+	startWorker(t, client, "outer", func(ctx context.Context, _ *Task) (any, error) {
 		return client.Request(ctx, TaskInput{To: "type:inner"}, nil)
 	}, nil)
 	_, err := client.Request(t.Context(), TaskInput{To: "outer"}, nil)
@@ -252,9 +252,9 @@ func TestFailureOfAnotherAgentIsFinal(t *testing.T) {
 }
 
 func TestCancelledRequestEndsItsHandler(t *testing.T) {
-	client := join(t, address, "ponderer")
+	client := connectAgent(t, address, "ponderer")
 	ended := make(chan error, 1)
-	employ(t, client, "ponderer", func(ctx context.Context, task *Task) (any, error) {
+	startWorker(t, client, "ponderer", func(ctx context.Context, task *Task) (any, error) {
 		task.Progress(1, "begun", nil)
 		<-ctx.Done()
 		ended <- context.Cause(ctx)
@@ -272,9 +272,9 @@ func TestCancelledRequestEndsItsHandler(t *testing.T) {
 
 func TestRequestGivenUpWithoutBrokerIsCancelledWhenItIsBack(t *testing.T) {
 	b := startBroker(t)
-	client := join(t, b.address, "hasty")
-	employ(t, client, "type:greet", echo, nil)
-	ask(t, client, TaskInput{To: "type:greet"})
+	client := connectAgent(t, b.address, "hasty")
+	startWorker(t, client, "type:greet", echo, nil)
+	mustRequest(t, client, TaskInput{To: "type:greet"})
 	b.kill()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -289,9 +289,9 @@ func TestRequestGivenUpWithoutBrokerIsCancelledWhenItIsBack(t *testing.T) {
 }
 
 func TestConcurrencyIsLimitedAndUsed(t *testing.T) {
-	client := join(t, address, "sorter")
+	client := connectAgent(t, address, "sorter")
 	var running, most, done atomic.Int32
-	employ(t, client, "sorter", func(context.Context, *Task) (any, error) {
+	startWorker(t, client, "sorter", func(context.Context, *Task) (any, error) {
 		now := running.Add(1)
 		for before := most.Load(); now > before && !most.CompareAndSwap(before, now); before = most.Load() {
 		}
@@ -314,8 +314,8 @@ func TestConcurrencyIsLimitedAndUsed(t *testing.T) {
 }
 
 func TestEachTaskOfBatchHasItsOutcome(t *testing.T) {
-	client := join(t, address, "reader")
-	employ(t, client, "reader", echo, nil)
+	client := connectAgent(t, address, "reader")
+	startWorker(t, client, "reader", echo, nil)
 	page := strings.Repeat("x", 10_000)
 	tasks := []TaskInput{{To: "notebook", ID: "first"}, {To: "dead:notebook"}}
 	// Larger than any message may be.
@@ -352,7 +352,7 @@ func TestBrokerThatLosesTasksIsGivenNone(t *testing.T) {
 
 func TestRefusedForWhileIsPublishedAgain(t *testing.T) {
 	b := startBroker(t, "--limits-mailbox-depth", "20")
-	client := join(t, b.address, "hasty")
+	client := connectAgent(t, b.address, "hasty")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	var tasks []TaskInput
@@ -365,7 +365,7 @@ func TestRefusedForWhileIsPublishedAgain(t *testing.T) {
 		t.Error(err)
 	}
 	var seen sync.Map
-	employ(t, client, "notebook", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "notebook", func(_ context.Context, task *Task) (any, error) {
 		if _, twice := seen.LoadOrStore(task.ID, true); twice {
 			t.Errorf("%s came twice", task.ID)
 		}
@@ -381,8 +381,8 @@ func TestRefusedForWhileIsPublishedAgain(t *testing.T) {
 
 func TestTooLargeEndsNoConnection(t *testing.T) {
 	b := startBroker(t, "--limits-task-bytes", "1KiB", "--grpc-max-message-bytes", "128KiB")
-	client := join(t, b.address, "wordy")
-	employ(t, client, "wordy", func(_ context.Context, task *Task) (any, error) {
+	client := connectAgent(t, b.address, "wordy")
+	startWorker(t, client, "wordy", func(_ context.Context, task *Task) (any, error) {
 		task.Progress(1, "", make([]byte, 200_000))
 		return make([]byte, 200_000), nil
 	}, nil)
@@ -403,12 +403,12 @@ func TestTooLargeEndsNoConnection(t *testing.T) {
 func TestWorkFinishesOrHandsBack(t *testing.T) {
 	for _, grace := range []time.Duration{time.Minute, -1} {
 		t.Run(grace.String(), func(t *testing.T) {
-			first, asker := join(t, address, "first"), join(t, address, "asker")
+			first, asker := connectAgent(t, address, "first"), connectAgent(t, address, "asker")
 			begun, finish := make(chan bool), make(chan bool)
 			ctx, stop := context.WithCancel(t.Context())
-			over := make(chan error)
+			terminated := make(chan error)
 			go func() {
-				over <- first.Work(ctx, "type:write", func(ctx context.Context, _ *Task) (any, error) {
+				terminated <- first.Work(ctx, "type:write", func(ctx context.Context, _ *Task) (any, error) {
 					close(begun)
 					select {
 					case <-finish:
@@ -424,14 +424,14 @@ func TestWorkFinishesOrHandsBack(t *testing.T) {
 				if grace > 0 {
 					close(finish)
 				}
-				if err := <-over; err != nil {
+				if err := <-terminated; err != nil {
 					t.Error(err)
 				}
 				if grace < 0 {
-					employ(t, asker, "type:write", func(context.Context, *Task) (any, error) { return "a whole text", nil }, nil)
+					startWorker(t, asker, "type:write", func(context.Context, *Task) (any, error) { return "a whole text", nil }, nil)
 				}
 			}()
-			result := ask(t, asker, TaskInput{To: "type:write"})
+			result := mustRequest(t, asker, TaskInput{To: "type:write"})
 			if string(result.Payload) != "a whole text" || result.Attempts != 1 || (result.Executor == "first") != (grace > 0) {
 				t.Errorf("%+v", result)
 			}
@@ -445,12 +445,12 @@ func TestCloseEndsEverything(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	over := make(chan error)
-	go func() { over <- client.Work(t.Context(), "brief", echo, nil) }()
-	ask(t, client, TaskInput{To: "brief"})
+	terminated := make(chan error)
+	go func() { terminated <- client.Work(t.Context(), "brief", echo, nil) }()
+	mustRequest(t, client, TaskInput{To: "brief"})
 	go func() {
 		_, err := client.Request(t.Context(), TaskInput{To: "type:nothing"}, nil)
-		over <- err
+		terminated <- err
 	}()
 	until(t, "the request waits", func() bool {
 		client.session.mu.Lock()
@@ -460,7 +460,7 @@ func TestCloseEndsEverything(t *testing.T) {
 	client.Close()
 	client.Close()
 	for range 2 {
-		if err := <-over; !errors.Is(err, ErrClosed) {
+		if err := <-terminated; !errors.Is(err, ErrClosed) {
 			t.Error(err)
 		}
 	}
@@ -474,9 +474,9 @@ func TestCloseEndsEverything(t *testing.T) {
 }
 
 func TestKeptResultIsGivenAgain(t *testing.T) {
-	worker := join(t, address, "tool")
+	worker := connectAgent(t, address, "tool")
 	var calls atomic.Int32
-	employ(t, worker, "tool", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, worker, "tool", func(_ context.Context, task *Task) (any, error) {
 		if string(task.Payload) == "nonsense" {
 			return nil, Permanent(errors.New("no way"))
 		}
@@ -488,7 +488,7 @@ func TestKeptResultIsGivenAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 {
-			if result := ask(t, planner, TaskInput{To: "tool", ID: "order-17", KeepResult: true}); string(result.Payload) != "1" {
+			if result := mustRequest(t, planner, TaskInput{To: "tool", ID: "order-17", KeepResult: true}); string(result.Payload) != "1" {
 				t.Errorf("%+v", result)
 			}
 			_, err := planner.Request(t.Context(), TaskInput{To: "tool", Payload: "nonsense", ID: "order-18", KeepResult: true}, nil)
@@ -501,8 +501,8 @@ func TestKeptResultIsGivenAgain(t *testing.T) {
 }
 
 func TestResultThatWasThereBeforeIsFound(t *testing.T) {
-	worker := join(t, address, "early")
-	employ(t, worker, "early", echo, nil)
+	worker := connectAgent(t, address, "early")
+	startWorker(t, worker, "early", echo, nil)
 	task := TaskInput{To: "early", ID: rand.Text(), Payload: "done", Requester: "late"}
 	if _, err := worker.Publish(t.Context(), task); err != nil {
 		t.Fatal(err)
@@ -511,28 +511,28 @@ func TestResultThatWasThereBeforeIsFound(t *testing.T) {
 		found, err := pb.NewBrokerClient(worker).GetTask(t.Context(), &pb.GetTaskRequest{TaskId: task.ID, Mailbox: task.To})
 		return err == nil && found.Task.State == pb.TaskState_TASK_STATE_SUCCEEDED
 	})
-	if result := ask(t, join(t, address, "late"), task); string(result.Payload) != "done" {
+	if result := mustRequest(t, connectAgent(t, address, "late"), task); string(result.Payload) != "done" {
 		t.Errorf("%+v", result)
 	}
 }
 
 func TestRequestThatCanHaveNoResultEnds(t *testing.T) {
-	lookTime, arrivalTime = 100*time.Millisecond, 500*time.Millisecond
-	t.Cleanup(func() { lookTime, arrivalTime = 5*time.Second, 30*time.Second })
+	firstLookupDelay, resultGrace = 100*time.Millisecond, 500*time.Millisecond
+	t.Cleanup(func() { firstLookupDelay, resultGrace = 5*time.Second, 30*time.Second })
 
-	client := join(t, address, "forgetful")
-	employ(t, client, "forgetful", echo, nil)
-	ask(t, client, TaskInput{To: "forgetful", ID: "order-17"})
+	client := connectAgent(t, address, "forgetful")
+	startWorker(t, client, "forgetful", echo, nil)
+	mustRequest(t, client, TaskInput{To: "forgetful", ID: "order-17"})
 	if _, err := client.Request(t.Context(), TaskInput{To: "forgetful", ID: "order-17"}, nil); err == nil || !strings.Contains(err.Error(), "taken before") {
 		t.Error(err)
 	}
 
 	b := startBroker(t, "--data-log", "memory")
-	client = join(t, b.address, "forgetful")
-	over := make(chan error)
+	client = connectAgent(t, b.address, "forgetful")
+	terminated := make(chan error)
 	go func() {
 		_, err := client.Request(t.Context(), TaskInput{To: "type:nothing"}, nil)
-		over <- err
+		terminated <- err
 	}()
 	until(t, "the task is there", func() bool {
 		tasks, err := pb.NewBrokerClient(client).ListTasks(t.Context(), &pb.ListTasksRequest{Mailbox: "type:nothing"})
@@ -543,14 +543,14 @@ func TestRequestThatCanHaveNoResultEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.restart(t)
-	if err := <-over; err == nil || !strings.Contains(err.Error(), "is lost") {
+	if err := <-terminated; err == nil || !strings.Contains(err.Error(), "is lost") {
 		t.Error(err)
 	}
 }
 
 func TestResultsWaitForWhoCollectsThem(t *testing.T) {
-	client := join(t, address, "librarian")
-	employ(t, client, "type:index", echo, nil)
+	client := connectAgent(t, address, "librarian")
+	startWorker(t, client, "type:index", echo, nil)
 	if _, err := client.Publish(t.Context(), TaskInput{To: "type:index", Payload: "chapter 1", Requester: "archive"}); err != nil {
 		t.Fatal(err)
 	}
@@ -574,7 +574,7 @@ func TestResultsWaitForWhoCollectsThem(t *testing.T) {
 func TestWatchTellsWhatHappensWithAnyConnection(t *testing.T) {
 	b := startBroker(t)
 	p := startProxy(t, b.address)
-	spy, asker := join(t, p.address, "spy"), join(t, b.address, "asker")
+	spy, asker := connectAgent(t, p.address, "spy"), connectAgent(t, b.address, "asker")
 	ctx, cancel := context.WithCancel(t.Context())
 	events, err := spy.Watch(ctx, "type:think", "hard")
 	if err != nil {
@@ -584,7 +584,7 @@ func TestWatchTellsWhatHappensWithAnyConnection(t *testing.T) {
 		t.Helper()
 		for _, each := range expected {
 			event := <-events
-			if said := strings.TrimSpace(fmt.Sprint(event.State, " ", event.Executor)); said != each || event.ID != "problem" {
+			if output := strings.TrimSpace(fmt.Sprint(event.State, " ", event.Executor)); output != each || event.ID != "problem" {
 				t.Errorf("%+v, not %s", event, each)
 			}
 			if event.Task != nil && string(event.Task.Payload) != "2 + 2" {
@@ -600,7 +600,7 @@ func TestWatchTellsWhatHappensWithAnyConnection(t *testing.T) {
 	}
 	expect("queued")
 	p.cut()
-	employ(t, asker, "type:think", echo, nil)
+	startWorker(t, asker, "type:think", echo, nil)
 	expect("running asker", "succeeded asker")
 	cancel()
 	for range events {
@@ -613,25 +613,25 @@ func TestWatchTellsWhatHappensWithAnyConnection(t *testing.T) {
 
 func TestListenerGetsCopiesBesideWorkers(t *testing.T) {
 	p := startProxy(t, address)
-	client := join(t, p.address, "listener")
-	employ(t, client, "type:speak", echo, &WorkOptions{Types: []string{"aloud", "softly"}})
+	client := connectAgent(t, p.address, "listener")
+	startWorker(t, client, "type:speak", echo, &WorkOptions{Types: []string{"aloud", "softly"}})
 	ctx, cancel := context.WithCancel(t.Context())
-	heard, err := client.Listen(ctx, "type:speak", "aloud")
+	received, err := client.Listen(ctx, "type:speak", "aloud")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, text := range []string{"one", "two"} {
-		ask(t, client, TaskInput{To: "type:speak", Type: "softly"})
-		ask(t, client, TaskInput{To: "type:speak", Type: "aloud", Payload: text})
+		mustRequest(t, client, TaskInput{To: "type:speak", Type: "softly"})
+		mustRequest(t, client, TaskInput{To: "type:speak", Type: "aloud", Payload: text})
 		p.cut()
 	}
 	for _, text := range []string{"one", "two"} {
-		if task := <-heard; string(task.Payload) != text {
+		if task := <-received; string(task.Payload) != text {
 			t.Errorf("%+v, not %s", task, text)
 		}
 	}
 	cancel()
-	if task, isOpen := <-heard; isOpen {
+	if task, isOpen := <-received; isOpen {
 		t.Errorf("%+v", task)
 	}
 	if _, err := client.Listen(t.Context(), "*"); status.Code(err) != codes.InvalidArgument {
@@ -640,17 +640,17 @@ func TestListenerGetsCopiesBesideWorkers(t *testing.T) {
 }
 
 func TestTraceGoesFromRequestToHandlerAndBack(t *testing.T) {
-	client := join(t, address, "thinker")
+	client := connectAgent(t, address, "thinker")
 	given := map[string]string{"tenant": "acme"}
 	var headers map[string]string
-	employ(t, client, "type:think", func(ctx context.Context, task *Task) (any, error) {
+	startWorker(t, client, "type:think", func(ctx context.Context, task *Task) (any, error) {
 		headers = task.Headers
 		if string(task.Payload) == "nonsense" {
 			return nil, Permanent(errors.New("no idea"))
 		}
 		return nil, nil
 	}, nil)
-	ask(t, client, TaskInput{To: "type:think", Headers: given})
+	mustRequest(t, client, TaskInput{To: "type:think", Headers: given})
 	if len(headers) != 1 {
 		t.Errorf("without a tracer: %v", headers)
 	}
@@ -658,7 +658,7 @@ func TestTraceGoesFromRequestToHandlerAndBack(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	otel.SetTracerProvider(trace.NewTracerProvider(trace.WithSpanProcessor(spans)))
 	t.Cleanup(func() { otel.SetTracerProvider(noop.NewTracerProvider()) })
-	ask(t, client, TaskInput{To: "type:think", Headers: given})
+	mustRequest(t, client, TaskInput{To: "type:think", Headers: given})
 	if len(given) != 1 || headers["tenant"] != "acme" {
 		t.Errorf("%v became %v", given, headers)
 	}
@@ -666,13 +666,13 @@ func TestTraceGoesFromRequestToHandlerAndBack(t *testing.T) {
 		t.Error("no error")
 	}
 	until(t, "all spans end", func() bool { return len(spans.Ended()) == 6 })
-	said := map[string]trace.ReadOnlySpan{}
+	output := map[string]trace.ReadOnlySpan{}
 	for _, each := range spans.Ended() {
-		said[fmt.Sprint(each.Name(), " ", each.Status().Code)] = each
+		output[fmt.Sprint(each.Name(), " ", each.Status().Code)] = each
 	}
-	request, publish, process := said["request task:think Unset"], said["publish task:think Unset"], said["process task:think Unset"]
-	if said["request task:think Error"] == nil || said["process task:think Error"] == nil || request == nil || publish == nil || process == nil {
-		t.Fatal(said)
+	request, publish, process := output["request task:think Unset"], output["publish task:think Unset"], output["process task:think Unset"]
+	if output["request task:think Error"] == nil || output["process task:think Error"] == nil || request == nil || publish == nil || process == nil {
+		t.Fatal(output)
 	}
 	if len(request.Links()) != 1 || request.Links()[0].SpanContext.SpanID() != process.SpanContext().SpanID() {
 		t.Errorf("linked to %v", request.Links())
@@ -683,9 +683,9 @@ func TestTraceGoesFromRequestToHandlerAndBack(t *testing.T) {
 }
 
 func TestTaskRepeats(t *testing.T) {
-	client := join(t, address, "clock")
+	client := connectAgent(t, address, "clock")
 	ids := make(chan string, 10)
-	employ(t, client, "clock", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "clock", func(_ context.Context, task *Task) (any, error) {
 		ids <- task.ID
 		return nil, nil
 	}, nil)
@@ -709,11 +709,11 @@ func TestTaskRepeats(t *testing.T) {
 }
 
 func TestTimeIsExtendedAndHangingHandlersHoldNobodyUp(t *testing.T) {
-	heedTime = 10 * time.Millisecond
-	t.Cleanup(func() { heedTime = 10 * time.Second })
-	client := join(t, address, "patient")
+	abortGrace = 10 * time.Millisecond
+	t.Cleanup(func() { abortGrace = 10 * time.Second })
+	client := connectAgent(t, address, "patient")
 	release := make(chan bool)
-	employ(t, client, "patient", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "patient", func(_ context.Context, task *Task) (any, error) {
 		if string(task.Payload) == "hang" {
 			<-release
 		} else {
@@ -726,13 +726,13 @@ func TestTimeIsExtendedAndHangingHandlersHoldNobodyUp(t *testing.T) {
 	if _, err := client.Request(t.Context(), TaskInput{To: "patient", Payload: "hang", MaxRun: 500 * time.Millisecond, MaxAttempts: 1}, nil); err == nil {
 		t.Error("no error")
 	}
-	if result := ask(t, client, TaskInput{To: "patient", MaxRun: time.Second}); result.Attempts != 1 {
+	if result := mustRequest(t, client, TaskInput{To: "patient", MaxRun: time.Second}); result.Attempts != 1 {
 		t.Errorf("%+v", result)
 	}
 }
 
 func TestWorkSaysWhyItWasRefused(t *testing.T) {
-	client := join(t, address, "nosy")
+	client := connectAgent(t, address, "nosy")
 	err := client.Work(t.Context(), "dead:planner", echo, nil)
 	if refusal := (*Error)(nil); !errors.As(err, &refusal) || refusal.Code != codes.InvalidArgument {
 		t.Error(err)
@@ -752,12 +752,12 @@ func TestWorkerComesBackWhenPolicyAllowsItAgain(t *testing.T) {
 	}
 	allow("type:think")
 	b := startBroker(t, "--auth-policy-file", policy)
-	client, said := overhear(t, b.address, "ann")
-	employ(t, client, "type:think", echo, nil)
-	ask(t, client, TaskInput{To: "type:think"})
+	client, output := connectWithLog(t, b.address, "ann")
+	startWorker(t, client, "type:think", echo, nil)
+	mustRequest(t, client, TaskInput{To: "type:think"})
 	allow("")
 	select {
-	case line := <-said:
+	case line := <-output:
 		if !strings.Contains(line, "until a policy allows it again") {
 			t.Error(line)
 		}
@@ -765,14 +765,14 @@ func TestWorkerComesBackWhenPolicyAllowsItAgain(t *testing.T) {
 		t.Fatal("the worker was not detached, or did not say so")
 	}
 	allow("type:think")
-	ask(t, client, TaskInput{To: "type:think"})
+	mustRequest(t, client, TaskInput{To: "type:think"})
 }
 
 func TestDrainingBrokerIsLeftAndFoundAgain(t *testing.T) {
 	b := startBroker(t, "--session-heartbeat-ms", "300ms")
-	client := join(t, b.address, "thinker")
-	employ(t, client, "type:think", echo, nil)
-	ask(t, client, TaskInput{To: "type:think"})
+	client := connectAgent(t, b.address, "thinker")
+	startWorker(t, client, "type:think", echo, nil)
+	mustRequest(t, client, TaskInput{To: "type:think"})
 	conn, err := grpc.NewClient(b.address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
@@ -789,7 +789,7 @@ func TestDrainingBrokerIsLeftAndFoundAgain(t *testing.T) {
 	if _, err := admin.Drain(t.Context(), &pb.DrainRequest{Cancel: true}); err != nil {
 		t.Fatal(err)
 	}
-	ask(t, client, TaskInput{To: "type:think"})
+	mustRequest(t, client, TaskInput{To: "type:think"})
 }
 
 func TestSessionGoesOnWithNewTokenOverTLS(t *testing.T) {
@@ -834,7 +834,7 @@ func TestSessionGoesOnWithNewTokenOverTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { client.Close() })
-	employ(t, client, "type:think", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "type:think", func(_ context.Context, task *Task) (any, error) {
 		task.Progress(1, "begun", nil)
 		<-renewed
 		return nil, nil
@@ -855,7 +855,7 @@ func TestConnectTriesEachAddressAndSaysWhatIsWrong(t *testing.T) {
 	nobody := listener.Addr().String()
 	listener.Close()
 	for range 4 {
-		client := join(t, nobody+", "+address, "")
+		client := connectAgent(t, nobody+", "+address, "")
 		client.Close()
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -890,12 +890,12 @@ func TestProxyWithoutBrokerIsNoRefusal(t *testing.T) {
 }
 
 func TestLogSaysThatNobodyWorks(t *testing.T) {
-	lookTime = 10 * time.Millisecond
-	t.Cleanup(func() { lookTime = 5 * time.Second })
-	client, said := overhear(t, address, "novice")
+	firstLookupDelay = 10 * time.Millisecond
+	t.Cleanup(func() { firstLookupDelay = 5 * time.Second })
+	client, output := connectWithLog(t, address, "novice")
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		if line := <-said; !strings.Contains(line, "nobody works") || !strings.Contains(line, "mailbox=summarize") {
+		if line := <-output; !strings.Contains(line, "nobody works") || !strings.Contains(line, "mailbox=summarize") {
 			t.Error(line)
 		}
 		cancel()
@@ -903,16 +903,16 @@ func TestLogSaysThatNobodyWorks(t *testing.T) {
 	client.Request(ctx, TaskInput{To: "summarize"}, nil)
 }
 
-// overhear connects an agent, until the test ends, and gives what it logs.
-func overhear(t *testing.T, address, agent string) (*Client, <-chan string) {
+// connectWithLog connects an agent, until the test ends, and gives what it logs.
+func connectWithLog(t *testing.T, address, agent string) (*Client, <-chan string) {
 	t.Helper()
-	said := make(lines, 100)
-	client, err := Connect(t.Context(), address, &Options{Agent: agent, Logger: slog.New(slog.NewTextHandler(said, nil))})
+	output := make(lines, 100)
+	client, err := Connect(t.Context(), address, &Options{Agent: agent, Logger: slog.New(slog.NewTextHandler(output, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { client.Close() })
-	return client, said
+	return client, output
 }
 
 type lines chan string
@@ -923,8 +923,8 @@ func (l lines) Write(line []byte) (int, error) {
 }
 
 func TestThousandsWhoWaitLeaveTheBrokerTimeForTheirTasks(t *testing.T) {
-	lookTime = time.Millisecond
-	t.Cleanup(func() { lookTime = 5 * time.Second })
+	firstLookupDelay = time.Millisecond
+	t.Cleanup(func() { firstLookupDelay = 5 * time.Second })
 	idle := &idleBroker{}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -934,7 +934,7 @@ func TestThousandsWhoWaitLeaveTheBrokerTimeForTheirTasks(t *testing.T) {
 	pb.RegisterBrokerServer(server, idle)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
-	client := join(t, listener.Addr().String(), "planner")
+	client := connectAgent(t, listener.Addr().String(), "planner")
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiting sync.WaitGroup
 	for range 200 {
@@ -943,7 +943,7 @@ func TestThousandsWhoWaitLeaveTheBrokerTimeForTheirTasks(t *testing.T) {
 	until(t, "all of them have looked", func() bool { return idle.questions.Load() >= 200 })
 	cancel()
 	waiting.Wait()
-	if most := idle.most.Load(); most > lookers {
+	if most := idle.most.Load(); most > maxLookups {
 		t.Errorf("%d asked at once", most)
 	}
 }
@@ -955,25 +955,25 @@ type idleBroker struct {
 }
 
 func (b *idleBroker) Connect(stream pb.Broker_ConnectServer) error {
-	said := &pb.ServerFrame{Welcome: &pb.Welcome{SessionId: "s", Limits: &pb.Limits{TaskBytes: 1 << 20, BatchTasks: 100, FrameBytes: 1 << 20}}}
+	output := &pb.ServerFrame{Welcome: &pb.Welcome{SessionId: "s", Limits: &pb.Limits{TaskBytes: 1 << 20, BatchTasks: 100, FrameBytes: 1 << 20}}}
 	for {
 		frame, err := stream.Recv()
 		if err != nil {
 			return nil
 		}
 		for _, each := range frame.Attach {
-			said.Attached = append(said.Attached, &pb.Attached{Attachment: each.Attachment})
+			output.Attached = append(output.Attached, &pb.Attached{Attachment: each.Attachment})
 		}
 		for _, each := range frame.Publish {
-			said.PublishAck = append(said.PublishAck, &pb.PublishAck{Batch: each.Batch})
+			output.PublishAck = append(output.PublishAck, &pb.PublishAck{Batch: each.Batch})
 		}
 		for _, each := range frame.Cancel {
-			said.Cancel = append(said.Cancel, &pb.CancelAnswer{Call: each.Call})
+			output.Cancel = append(output.Cancel, &pb.CancelAnswer{Call: each.Call})
 		}
-		if err := stream.Send(said); err != nil {
+		if err := stream.Send(output); err != nil {
 			return err
 		}
-		said = &pb.ServerFrame{}
+		output = &pb.ServerFrame{}
 	}
 }
 

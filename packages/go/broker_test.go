@@ -67,17 +67,17 @@ func (b *broker) start(port string) error {
 	if b.life, err = b.process.StdinPipe(); err != nil {
 		return err
 	}
-	said, err := b.process.StdoutPipe()
+	output, err := b.process.StdoutPipe()
 	if err != nil {
 		return err
 	}
 	if err := b.process.Start(); err != nil {
 		return err
 	}
-	for lines := bufio.NewScanner(said); lines.Scan(); {
+	for lines := bufio.NewScanner(output); lines.Scan(); {
 		if words := strings.Fields(lines.Text()); len(words) > 1 && words[0] == "gRPC" {
 			b.address = words[1]
-			go io.Copy(io.Discard, said)
+			go io.Copy(io.Discard, output)
 			return nil
 		}
 	}
@@ -101,8 +101,8 @@ func (b *broker) restart(t *testing.T) {
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// join connects an agent, until the test ends.
-func join(t *testing.T, address, agent string) *Client {
+// connectAgent connects an agent, until the test ends.
+func connectAgent(t *testing.T, address, agent string) *Client {
 	t.Helper()
 	client, err := Connect(t.Context(), address, &Options{Agent: agent, Logger: quiet})
 	if err != nil {
@@ -112,8 +112,8 @@ func join(t *testing.T, address, agent string) *Client {
 	return client
 }
 
-// employ has a handler work until the test ends. Errors of Work fail the test.
-func employ(t *testing.T, client *Client, mailbox string, handler Handler, options *WorkOptions) {
+// startWorker has a handler work until the test ends. Errors of Work fail the test.
+func startWorker(t *testing.T, client *Client, mailbox string, handler Handler, options *WorkOptions) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	var working sync.WaitGroup
@@ -128,8 +128,8 @@ func employ(t *testing.T, client *Client, mailbox string, handler Handler, optio
 	})
 }
 
-// ask requests a result, and fails the test if there is none.
-func ask(t *testing.T, client *Client, task TaskInput) *Result {
+// mustRequest requests a result, and fails the test if there is none.
+func mustRequest(t *testing.T, client *Client, task TaskInput) *Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

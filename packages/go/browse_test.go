@@ -13,7 +13,7 @@ import (
 
 func TestGetTaskDescribesWaitingAndFinishedTasks(t *testing.T) {
 	mailbox := rand.Text()
-	client := join(t, address, mailbox)
+	client := connectAgent(t, address, mailbox)
 	if _, err := client.Publish(t.Context(), TaskInput{To: mailbox, ID: "waiting", Payload: "text", Priority: PriorityHigh}); err != nil {
 		t.Fatal(err)
 	}
@@ -22,8 +22,8 @@ func TestGetTaskDescribesWaitingAndFinishedTasks(t *testing.T) {
 		string(info.Task.Payload) != "text" || info.AcceptedAt.IsZero() || !info.DeadAt.IsZero() {
 		t.Errorf("%+v, %v", info, err)
 	}
-	employ(t, client, mailbox, echo, nil)
-	ask(t, client, TaskInput{To: mailbox, ID: "kept", Payload: "answer", KeepResult: true})
+	startWorker(t, client, mailbox, echo, nil)
+	mustRequest(t, client, TaskInput{To: mailbox, ID: "kept", Payload: "answer", KeepResult: true})
 	info, err = client.GetTask(t.Context(), mailbox, "kept", &GetTaskOptions{IncludeResult: true})
 	if err != nil || info.State != StateSucceeded || string(info.Result.Payload) != "answer" {
 		t.Errorf("%+v, %v", info, err)
@@ -35,7 +35,7 @@ func TestGetTaskDescribesWaitingAndFinishedTasks(t *testing.T) {
 
 func TestListTasksPagesFiltersStopsAndReportsErrors(t *testing.T) {
 	mailbox := rand.Text()
-	client := join(t, address, mailbox)
+	client := connectAgent(t, address, mailbox)
 	tasks := []TaskInput{{To: mailbox, ID: "a"}, {To: mailbox, ID: "b", Delay: time.Hour}, {To: mailbox, ID: "c"}, {To: mailbox, ID: "d"}}
 	if _, err := client.PublishBatch(t.Context(), tasks); err != nil {
 		t.Fatal(err)

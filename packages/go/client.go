@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	connectTime = 10 * time.Second
+	connectTimeout = 10 * time.Second
 	// How long Close waits for outstanding acknowledgements, and then for the broker to end the stream.
-	settleTime   = 5 * time.Second
-	farewellTime = time.Second
+	closeAckTimeout = 5 * time.Second
+	goodbyeTimeout  = time.Second
 )
 
 // Options configure a [Client]. All of them are optional.
@@ -69,7 +69,7 @@ type Client struct {
 	log        *slog.Logger
 	inbox      *inbox
 	// Ends the session at once.
-	cut context.CancelFunc
+	abort context.CancelFunc
 }
 
 // Connect connects to a broker, such as localhost:50051, or to one of several, separated by commas. It tries for at
@@ -99,14 +99,14 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 	c.session = newSession(dialer, c.agent, c.log)
 	c.inbox = newInbox(c.session, c.agent, c.log)
 	c.session.progressed = c.inbox.progressed
-	running, cut := context.WithCancel(context.Background())
-	c.cut = cut
+	running, abort := context.WithCancel(context.Background())
+	c.abort = abort
 	go c.session.run(running)
-	ctx, cancel := context.WithTimeout(ctx, connectTime)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if _, err := c.session.connected(ctx); err != nil {
-		cut()
-		<-c.session.over
+		abort()
+		<-c.session.terminated
 		return nil, fmt.Errorf("no connection to %s: %w", strings.Join(dialer.addresses, ","), err)
 	}
 	return c, nil
@@ -126,20 +126,20 @@ func (c *Client) Close() error {
 	}
 	// Work releases all leases after its grace period, so this wait is bounded.
 	_ = s.await(context.Background(), func() bool { return len(s.held) == 0 })
-	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
+	ctx, cancel := context.WithTimeout(context.Background(), closeAckTimeout)
 	defer cancel()
 	_ = s.await(ctx, func() bool { return len(s.calls)+s.abandoned == 0 && !c.inbox.cancelling() })
-	s.gone = true
+	s.saidGoodbye = true
 	if s.link == nil {
-		c.cut()
+		c.abort()
 	}
-	s.link.say(&pb.ClientFrame{Goodbye: true})
+	s.link.send(&pb.ClientFrame{Goodbye: true})
 	s.mu.Unlock()
 	select {
-	case <-s.over:
-	case <-time.After(farewellTime):
-		c.cut()
-		<-s.over
+	case <-s.terminated:
+	case <-time.After(goodbyeTimeout):
+		c.abort()
+		<-s.terminated
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	var trailer metadata.MD
 	err = l.conn.Invoke(l.outgoing(ctx), method, args, reply, append(options, grpc.Trailer(&trailer))...)
 	if err != nil {
-		return ended(err, trailer)
+		return statusError(err, trailer)
 	}
 	return nil
 }

@@ -28,8 +28,8 @@ func programs(t *testing.T, document string) []string {
 		if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if said, err := exec.Command("go", append(build, "-o", path, file)...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %s", document, said)
+		if output, err := exec.Command("go", append(build, "-o", path, file)...).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %s", document, output)
 		}
 		paths = append(paths, path)
 	}
@@ -48,10 +48,10 @@ func TestReadmeShowsWhatWorks(t *testing.T) {
 	if err := os.WriteFile(path, []byte(whole), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	employ(t, join(t, address, "reader"), "type:summarize", echo, nil)
-	said, err := exec.Command(programs(t, path)[0]).CombinedOutput()
-	if err != nil || string(said) != "Agents work. People rest. <nil>\n" {
-		t.Errorf("%s, %v", said, err)
+	startWorker(t, connectAgent(t, address, "reader"), "type:summarize", echo, nil)
+	output, err := exec.Command(programs(t, path)[0]).CombinedOutput()
+	if err != nil || string(output) != "Agents work. People rest. <nil>\n" {
+		t.Errorf("%s, %v", output, err)
 	}
 }
 
@@ -66,9 +66,9 @@ func TestDocumentShowsWhatWorks(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, expected := range []string{"counting\ncounter {\"words\":3}\n", "counter type:count-words\n"} {
-		said, err := exec.Command(shown[i+1]).CombinedOutput()
-		if err != nil || !strings.Contains(string(said), expected) {
-			t.Errorf("%s, %v", said, err)
+		output, err := exec.Command(shown[i+1]).CombinedOutput()
+		if err != nil || !strings.Contains(string(output), expected) {
+			t.Errorf("%s, %v", output, err)
 		}
 	}
 	worker.Process.Signal(syscall.SIGTERM)
@@ -80,7 +80,7 @@ func TestDocumentShowsWhatWorks(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", root+":"+os.Getenv("PATH"))
-	if said, err := exec.Command(shown[3]).CombinedOutput(); err != nil {
-		t.Errorf("%s, %v", said, err)
+	if output, err := exec.Command(shown[3]).CombinedOutput(); err != nil {
+		t.Errorf("%s, %v", output, err)
 	}
 }

@@ -52,11 +52,11 @@ func refused(refusal *pb.Refusal) *Error {
 }
 
 // statusError converts the gRPC status of a stream or call.
-func ended(err error, trailer metadata.MD) *Error {
-	said := status.Convert(err)
+func statusError(err error, trailer metadata.MD) *Error {
+	st := status.Convert(err)
 	// A proxy without a backend may answer with HTTP 404. Only a refusal by a broker is permanent.
-	if strings.Contains(said.Message(), "HTTP status code") {
-		return &Error{Code: codes.Unavailable, Message: "a proxy has answered, not a broker: " + said.Message()}
+	if strings.Contains(st.Message(), "HTTP status code") {
+		return &Error{Code: codes.Unavailable, Message: "a proxy has answered, not a broker: " + st.Message()}
 	}
 	detail := func(name string) string {
 		value, _ := url.PathUnescape(strings.Join(trailer.Get(name), ""))
@@ -64,8 +64,8 @@ func ended(err error, trailer metadata.MD) *Error {
 	}
 	wait, _ := strconv.Atoi(detail("agenthub-retry-after-ms"))
 	return &Error{
-		Code:       said.Code(),
-		Message:    said.Message(),
+		Code:       st.Code(),
+		Message:    st.Message(),
 		Field:      detail("agenthub-field"),
 		Limit:      detail("agenthub-limit"),
 		RetryAfter: time.Duration(wait) * time.Millisecond,

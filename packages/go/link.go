@@ -68,12 +68,12 @@ func (d *dialer) dial(ctx context.Context, address string, failures int) (*grpc.
 	if err != nil {
 		return nil, nil, err
 	}
-	var about []string
+	var headers []string
 	if token = strings.TrimSpace(token); token != "" {
-		about = append(about, "authorization", "Bearer "+token)
+		headers = append(headers, "authorization", "Bearer "+token)
 	}
 	if d.namespace != "" {
-		about = append(about, "agenthub-namespace", d.namespace)
+		headers = append(headers, "agenthub-namespace", d.namespace)
 	}
 	config, err := d.tls()
 	if err != nil {
@@ -90,18 +90,18 @@ func (d *dialer) dial(ctx context.Context, address string, failures int) (*grpc.
 		grpc.WithDisableRetry(),
 		grpc.WithDisableServiceConfig(),
 	)
-	outgoing := func(ctx context.Context) context.Context { return metadata.AppendToOutgoingContext(ctx, about...) }
+	outgoing := func(ctx context.Context) context.Context { return metadata.AppendToOutgoingContext(ctx, headers...) }
 	return conn, outgoing, err
 }
 
 // link is a connection with its queue of outgoing frames. Frames for a nil link are dropped: senders that need an
 // acknowledgement resend on the next connection.
 type link struct {
-	conn     *grpc.ClientConn
-	outgoing func(context.Context) context.Context
-	leave    func()
-	wake     chan struct{}
-	welcomed bool
+	conn       *grpc.ClientConn
+	outgoing   func(context.Context) context.Context
+	disconnect func()
+	wake       chan struct{}
+	welcomed   bool
 	// Whether the broker is draining, and running tasks are being finished.
 	draining bool
 	frames   []*pb.ClientFrame
@@ -110,7 +110,7 @@ type link struct {
 	size int
 }
 
-func (l *link) say(frame *pb.ClientFrame) {
+func (l *link) send(frame *pb.ClientFrame) {
 	if l == nil {
 		return
 	}
@@ -122,12 +122,12 @@ func (l *link) say(frame *pb.ClientFrame) {
 // merged, because the broker handles the fields of a frame in field number order, not in send order.
 func (l *link) batch(c *call, limits *pb.Limits) {
 	if c.frame.Cancel != nil {
-		l.say(c.frame)
+		l.send(c.frame)
 		return
 	}
 	if l.open == nil || l.size+c.size > min(frameBytes, int(limits.GetFrameBytes())) {
 		open := &pb.ClientFrame{}
-		l.say(open)
+		l.send(open)
 		l.open, l.size = open, 0
 	}
 	l.open.Publish = append(l.open.Publish, c.frame.Publish...)

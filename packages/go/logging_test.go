@@ -20,7 +20,7 @@ func TestDefaultLoggerPrintsNoEscapeCodes(t *testing.T) {
 	}
 	t.Cleanup(func() { client.Close() })
 	const hostile = "\x1b[2J\u009b31m\r\a"
-	employ(t, client, "type:hostile", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "type:hostile", func(_ context.Context, task *Task) (any, error) {
 		if task.Attempt == 1 {
 			panic(hostile)
 		}

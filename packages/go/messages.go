@@ -165,9 +165,9 @@ func (t *Task) Decode(into any) error {
 
 // Progress reports progress to the requester. data is partial output: bytes, text, a JSON-serializable value, or nil.
 // Reports may be dropped, so send the whole output so far each time.
-func (t *Task) Progress(percent int, message string, soFar any) {
+func (t *Task) Progress(percent int, message string, data any) {
 	if t.job != nil {
-		t.job.progress(percent, message, soFar)
+		t.job.progress(percent, message, data)
 	}
 }
 

@@ -14,16 +14,16 @@ import (
 
 var (
 	// The delay before a request first looks up its task.
-	lookTime = 5 * time.Second
+	firstLookupDelay = 5 * time.Second
 	// How long the result of an ended task may take to arrive.
-	arrivalTime = 30 * time.Second
+	resultGrace = 30 * time.Second
 )
 
 const (
-	maxLookTime = time.Minute
-	callTime    = 10 * time.Second
+	maxLookupInterval = time.Minute
+	callTimeout       = 10 * time.Second
 	// Maximum concurrent task lookups by requests. Thousands would overload the broker.
-	lookers = 8
+	maxLookups = 8
 	// The interval of a follower while the progress changes, and the interval that it backs off to otherwise.
 	minFollowInterval = 100 * time.Millisecond
 	maxFollowInterval = time.Second
@@ -65,7 +65,7 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 	var latest *pb.Progress
 	var missingSince time.Time
 	// A follower's first call is immediate and outside the budget, so that a restarted program gets its kept results fast.
-	pause := lookTime
+	pause := firstLookupDelay
 	if following {
 		pause = 0
 	}
@@ -76,7 +76,7 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 		found, err := p.getTask(ctx)
 		// A dead letter's stored result lacks the payload of the pushed one, so wait for the push until the next call.
 		if awaitsPush && found.GetTask().GetState() == pb.TaskState_TASK_STATE_DEAD {
-			awaitsPush, pause = false, lookTime
+			awaitsPush, pause = false, firstLookupDelay
 			continue
 		}
 		if result := found.GetResult(); result != nil {
@@ -89,12 +89,12 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 			missingSince = time.Time{}
 		case missingSince.IsZero():
 			missingSince = time.Now()
-		case time.Since(missingSince) >= arrivalTime:
+		case time.Since(missingSince) >= resultGrace:
 			send(observation{err: fmt.Errorf("agenthub: task %s for %s %s", p.task.Id, p.task.To, why)})
 			return
 		}
-		if view.GetWaitsFor() == pb.WaitCause_WAIT_CAUSE_NO_WORKER && time.Since(started) >= lookTime {
-			p.client.inbox.unserved(p.task.To)
+		if view.GetWaitsFor() == pb.WaitCause_WAIT_CAUSE_NO_WORKER && time.Since(started) >= firstLookupDelay {
+			p.client.inbox.warnNoWorker(p.task.To)
 		}
 		following = following && status.Code(err) != codes.PermissionDenied
 		switch progress := view.GetProgress(); {
@@ -104,21 +104,21 @@ func (p poller) run(ctx context.Context, observations chan<- observation) {
 		case following:
 			pause = min(max(2*pause, minFollowInterval), maxFollowInterval)
 		case missingSince.IsZero():
-			pause = min(max(2*pause, lookTime), maxLookTime)
+			pause = min(max(2*pause, firstLookupDelay), maxLookupInterval)
 		default:
-			pause = arrivalTime
+			pause = resultGrace
 		}
 	}
 }
 
 func (p poller) getTask(ctx context.Context) (*pb.GetTaskResponse, error) {
 	select {
-	case p.client.inbox.looking <- struct{}{}:
-		defer func() { <-p.client.inbox.looking }()
+	case p.client.inbox.lookups <- struct{}{}:
+		defer func() { <-p.client.inbox.lookups }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return pb.NewBrokerClient(p.client).GetTask(ctx, &pb.GetTaskRequest{
 		TaskId:  p.task.Id,
@@ -129,7 +129,7 @@ func (p poller) getTask(ctx context.Context) (*pb.GetTaskResponse, error) {
 }
 
 // finalStates are the states after which a task has no other result.
-var ends = map[pb.TaskState]bool{
+var finalStates = map[pb.TaskState]bool{
 	pb.TaskState_TASK_STATE_SUCCEEDED: true,
 	pb.TaskState_TASK_STATE_FAILED:    true,
 	pb.TaskState_TASK_STATE_CANCELLED: true,
@@ -144,7 +144,7 @@ func (p poller) whyMissing(view *pb.TaskView, err error) string {
 	case status.Code(err) == codes.NotFound:
 		return "is lost: ask again"
 	// Only this request knows a generated ID, so no other can have consumed the result.
-	case p.chosen && ends[view.GetState()]:
+	case p.chosen && finalStates[view.GetState()]:
 		return "has ended, and its result was taken before: choose another ID"
 	}
 	return ""

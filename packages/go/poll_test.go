@@ -38,8 +38,8 @@ func TestRequestFollowsItsTaskUnlessTheAckSaysCreated(t *testing.T) {
 }
 
 func TestCreatorOfADeadTaskWaitsOneMoreCallForThePushedResult(t *testing.T) {
-	defer func(before time.Duration) { lookTime = before }(lookTime)
-	lookTime = time.Millisecond
+	defer func(before time.Duration) { firstLookupDelay = before }(firstLookupDelay)
+	firstLookupDelay = time.Millisecond
 	b, client := startScripted(t)
 	failures := make(chan error)
 	go func() {

@@ -82,8 +82,8 @@ func (c *Client) PublishBatch(ctx context.Context, tasks []TaskInput) ([]Receipt
 // Cancel cancels a task or a schedule, and aborts a running handler. It returns false if the task has already ended or
 // is unknown.
 func (c *Client) Cancel(ctx context.Context, mailbox, id string) (bool, error) {
-	said, err := pb.NewBrokerClient(c).CancelTask(ctx, &pb.CancelTaskRequest{Mailbox: mailbox, TaskId: id})
-	return said.GetOutcome() == pb.CancelOutcome_CANCEL_OUTCOME_CANCELLED, err
+	response, err := pb.NewBrokerClient(c).CancelTask(ctx, &pb.CancelTaskRequest{Mailbox: mailbox, TaskId: id})
+	return response.GetOutcome() == pb.CancelOutcome_CANCEL_OUTCOME_CANCELLED, err
 }
 
 func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, error) {
@@ -104,14 +104,14 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 		}
 		messages[i], chosen[i] = message, each.ID != ""
 	}
-	return c.offer(ctx, ctx, messages, chosen), nil
+	return c.publishWithRetry(ctx, ctx, messages, chosen), nil
 }
 
 // publishWithRetry publishes tasks, and retries temporary refusals until ctx is done. It waits for acknowledgements
 // until ackCtx is done. chosen marks the tasks whose IDs the caller chose.
-func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen []bool) []Receipt {
+func (c *Client) publishWithRetry(ctx, ackCtx context.Context, tasks []*pb.Task, chosen []bool) []Receipt {
 	start := time.Now()
-	span := publishing(ctx, tasks)
+	span := startPublishSpan(ctx, tasks)
 	defer span.End()
 	receipts := make([]Receipt, len(tasks))
 	defer func() {
@@ -122,33 +122,33 @@ func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen [
 			}
 		}
 	}()
-	left := make([]int, len(tasks))
+	remaining := make([]int, len(tasks))
 	for i, each := range tasks {
 		receipts[i].ID = each.Id
-		left[i] = i
+		remaining[i] = i
 	}
 	// A task that an earlier try may have stored is not checked, because it would be a duplicate of itself.
 	check := slices.Clone(chosen)
 	for {
-		batches := c.send(patience, tasks, check, left)
-		left = nil
-		pause := retryTime
+		batches := c.send(ackCtx, tasks, check, remaining)
+		remaining = nil
+		pause := defaultRetryDelay
 		for _, batch := range batches {
-			said := batch.answer(patience)
-			said.err = c.session.proxyCuts.explain(said.err, start)
+			response := batch.answer(ackCtx)
+			response.err = c.session.proxyCuts.explain(response.err, start)
 			for _, at := range batch.tasks {
-				receipts[at].answered(said.err)
+				receipts[at].setError(response.err)
 			}
-			for _, each := range said.ack.GetRefused() {
+			for _, each := range response.ack.GetRefused() {
 				refusal, at := refused(each), batch.tasks[each.Index]
 				receipts[at].Err = refusal
 				if refusal.temporary() {
-					left = append(left, at)
+					remaining = append(remaining, at)
 					pause = max(pause, refusal.RetryAfter)
-					check[at] = check[at] && !said.resent && refusal.Code == codes.ResourceExhausted
+					check[at] = check[at] && !response.resent && refusal.Code == codes.ResourceExhausted
 				}
 			}
-			for _, each := range said.ack.GetRecipients() {
+			for _, each := range response.ack.GetRecipients() {
 				receipts[batch.tasks[each.Index]].Recipients = int(each.Count)
 			}
 			for _, at := range batch.tasks {
@@ -156,21 +156,21 @@ func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen [
 					receipts[at].Duplicate = DuplicateNo
 				}
 			}
-			for _, index := range said.ack.GetCreated() {
+			for _, index := range response.ack.GetCreated() {
 				receipts[batch.tasks[index]].Duplicate = DuplicateNo
 			}
-			for _, index := range said.ack.GetDuplicates() {
+			for _, index := range response.ack.GetDuplicates() {
 				receipts[batch.tasks[index]].Duplicate = DuplicateYes
 			}
 		}
-		if len(left) == 0 {
+		if len(remaining) == 0 {
 			return receipts
 		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			for _, at := range left {
-				receipts[at].answered(ctx.Err())
+			for _, at := range remaining {
+				receipts[at].setError(ctx.Err())
 			}
 			return receipts
 		}
@@ -178,7 +178,7 @@ func (c *Client) offer(ctx, patience context.Context, tasks []*pb.Task, chosen [
 }
 
 // setError records err. A non-nil err is combined with an earlier refusal, and nil clears that.
-func (r *Receipt) answered(err error) {
+func (r *Receipt) setError(err error) {
 	if err != nil && r.Err != nil {
 		err = fmt.Errorf("%w: %w", r.Err, err)
 	}
@@ -194,32 +194,32 @@ type batch struct {
 	err error
 }
 
-func (b batch) answer(patience context.Context) answer {
+func (b batch) answer(ackCtx context.Context) answer {
 	if b.err != nil {
 		return answer{err: b.err}
 	}
 	select {
-	case said := <-b.call.answer:
-		return said
-	case <-patience.Done():
-		return answer{err: patience.Err()}
+	case response := <-b.call.answer:
+		return response
+	case <-ackCtx.Done():
+		return answer{err: ackCtx.Err()}
 	}
 }
 
 // send publishes the tasks at the given indexes, in as few batches as the limits allow. It blocks while too many bytes
 // are unacknowledged. check marks the tasks that the broker should check for duplicates.
-func (c *Client) send(patience context.Context, tasks []*pb.Task, check []bool, places []int) []batch {
+func (c *Client) send(ackCtx context.Context, tasks []*pb.Task, check []bool, indexes []int) []batch {
 	s := c.session
 	s.mu.Lock()
-	mostTasks, mostBytes := int(s.limits.GetBatchTasks()), min(batchBytes, int(s.limits.GetFrameBytes())/2)
+	maxTasks, maxBytes := int(s.limits.GetBatchTasks()), min(batchBytes, int(s.limits.GetFrameBytes())/2)
 	s.mu.Unlock()
 	var batches []batch
-	for len(places) > 0 {
+	for len(indexes) > 0 {
 		publish := &pb.Publish{Durability: c.durability}
 		size := 0
-		for _, at := range places {
+		for _, at := range indexes {
 			size += proto.Size(tasks[at])
-			if n := len(publish.Tasks); n > 0 && (size > mostBytes || n >= mostTasks) {
+			if n := len(publish.Tasks); n > 0 && (size > maxBytes || n >= maxTasks) {
 				break
 			}
 			if check[at] {
@@ -227,11 +227,11 @@ func (c *Client) send(patience context.Context, tasks []*pb.Task, check []bool, 
 			}
 			publish.Tasks = append(publish.Tasks, tasks[at])
 		}
-		next := batch{tasks: places[:len(publish.Tasks)]}
-		places = places[len(publish.Tasks):]
+		next := batch{tasks: indexes[:len(publish.Tasks)]}
+		indexes = indexes[len(publish.Tasks):]
 		s.mu.Lock()
-		if next.err = s.await(patience, func() bool { return s.unacknowledged < maxUnacknowledged }); next.err == nil {
-			next.call = s.begin(&pb.ClientFrame{Publish: []*pb.Publish{publish}})
+		if next.err = s.await(ackCtx, func() bool { return s.unacknowledged < maxUnacknowledged }); next.err == nil {
+			next.call = s.startCall(&pb.ClientFrame{Publish: []*pb.Publish{publish}})
 		}
 		s.mu.Unlock()
 		batches = append(batches, next)

@@ -19,12 +19,12 @@ const (
 	// How many results may be in flight to this client.
 	resultWindow = 1000
 	// How many ended requests are remembered, to recognize results that come late.
-	remembered = 10_000
+	maxEndedRequests = 10_000
 	// How many progress reports are buffered for a slow reader. The oldest are dropped.
-	progressKept = 16
+	maxBufferedProgress = 16
 	// The longest redelivery delay of a result that this client did not request, and another program of the agent may
 	// have. It must be shorter than resultGrace, in case this client requests the result later.
-	maxStrayTime = 15 * time.Second
+	maxForeignResultDelay = 15 * time.Second
 )
 
 // Request publishes a task and waits for its result, even if the broker or the worker restarts meanwhile. onProgress,
@@ -46,7 +46,7 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 	if err != nil {
 		return nil, err
 	}
-	ctx, span := begin(ctx, "request", trace.SpanKindClient, task)
+	ctx, span := startSpan(ctx, "request", trace.SpanKindClient, task)
 	defer func() {
 		if err != nil {
 			fail(span, err)
@@ -64,7 +64,7 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 	defer c.inbox.forget(w)
 	select {
 	case <-w.replies.ready:
-	case <-w.replies.over:
+	case <-w.replies.terminated:
 		return nil, w.replies.err
 	case <-ctx.Done():
 		cause := c.session.proxyCuts.explain(context.Cause(ctx), start)
@@ -74,7 +74,9 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 		return nil, noResult(ctx, task)
 	}
 	accepted := make(chan Receipt, 1)
-	go func() { accepted <- c.offer(ctx, context.WithoutCancel(ctx), []*pb.Task{task}, []bool{chosen})[0] }()
+	go func() {
+		accepted <- c.publishWithRetry(ctx, context.WithoutCancel(ctx), []*pb.Task{task}, []bool{chosen})[0]
+	}()
 	waiting := accepted
 
 	observations := make(chan observation)
@@ -105,7 +107,7 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 			}
 			waiting = nil
 			polls.Go(func() { poller{c, task, chosen, receipt.Duplicate}.run(polling, observations) })
-		case <-w.replies.over:
+		case <-w.replies.terminated:
 			return nil, w.replies.err
 		case <-ctx.Done():
 			if !task.KeepResult {
@@ -144,7 +146,7 @@ func end(result *Result) (*Result, error) {
 func (c *Client) abandon(task *pb.Task, accepted <-chan Receipt) {
 	s := c.session
 	cancel := func() {
-		s.begin(&pb.ClientFrame{Cancel: []*pb.CancelCall{{Mailbox: task.To, TaskId: task.Id, Reason: "nobody waits for it"}}})
+		s.startCall(&pb.ClientFrame{Cancel: []*pb.CancelCall{{Mailbox: task.To, TaskId: task.Id, Reason: "nobody waits for it"}}})
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,7 +194,7 @@ type inbox struct {
 	agent   string
 	log     *slog.Logger
 	// A semaphore that limits concurrent task lookups.
-	looking chan struct{}
+	lookups chan struct{}
 	// Held for followSpacing by the follower whose turn it is to poll.
 	followTurn chan struct{}
 	// The rest is guarded by the lock of the session.
@@ -210,7 +212,7 @@ func newInbox(session *session, agent string, log *slog.Logger) *inbox {
 		session:    session,
 		agent:      agent,
 		log:        log,
-		looking:    make(chan struct{}, lookers),
+		lookups:    make(chan struct{}, maxLookups),
 		followTurn: make(chan struct{}, 1),
 		waiting:    map[taskKey][]*waiter{},
 		ended:      map[taskKey]int64{},
@@ -235,7 +237,7 @@ func (b *inbox) expect(ctx context.Context, key taskKey) (*waiter, error) {
 		key:      key,
 		replies:  b.replies,
 		result:   make(chan *Result, 1),
-		progress: make(chan *pb.Progress, progressKept),
+		progress: make(chan *pb.Progress, maxBufferedProgress),
 		done:     ctx.Done(),
 	}
 	b.waiting[key] = append(b.waiting[key], w)
@@ -277,7 +279,7 @@ func (b *inbox) remember(key taskKey, finishedAt int64) {
 		finishedAt = before
 	}
 	b.ended[key] = finishedAt
-	if len(b.order) > remembered {
+	if len(b.order) > maxEndedRequests {
 		delete(b.ended, b.order[0])
 		b.order = b.order[1:]
 	}
@@ -303,7 +305,7 @@ func (b *inbox) deliver(delivery *pb.Delivery, held *lease) {
 		// Another program of this agent may wait for the result, or this one may request it again.
 		failed := failure("nobody here has asked for it", true)
 		pause := time.Second << min(delivery.Attempt, 10)
-		failed.GetFailed().RetryAfterMs = milliseconds(min(pause, maxStrayTime))
+		failed.GetFailed().RetryAfterMs = milliseconds(min(pause, maxForeignResultDelay))
 		b.session.settle(held, failed)
 		return
 	}
@@ -323,7 +325,7 @@ func (b *inbox) progressed(progress *pb.Progress) {
 }
 
 // warnNoWorker logs, once per mailbox, that a request is waiting for a worker.
-func (b *inbox) unserved(mailbox string) {
+func (b *inbox) warnNoWorker(mailbox string) {
 	b.session.mu.Lock()
 	defer b.session.mu.Unlock()
 	if !b.idle[mailbox] {

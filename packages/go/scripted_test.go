@@ -40,9 +40,9 @@ func startScripted(t *testing.T) (*scriptedBroker, *Client) {
 	pb.RegisterBrokerServer(server, b)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
-	client := join(t, listener.Addr().String(), "scripted")
+	client := connectAgent(t, listener.Addr().String(), "scripted")
 	// Close would wait for answers that the script does not give.
-	t.Cleanup(client.cut)
+	t.Cleanup(client.abort)
 	return b, client
 }
 

@@ -26,24 +26,24 @@ import (
 const (
 	// The timeout of the first connection attempt. It grows after failures: a broker that is slow because all its clients
 	// reconnect at once would become slower still if they all timed out and started over.
-	answerTime  = 5 * time.Second
-	maxPatience = 4
+	dialTimeout          = 5 * time.Second
+	maxDialTimeoutFactor = 4
 	// How long to wait between attempts to connect. The session is lost after ten seconds.
-	firstPause = 100 * time.Millisecond
-	maxPause   = 2 * time.Second
+	initialBackoff = 100 * time.Millisecond
+	maxBackoff     = 2 * time.Second
 	// The size at which no more batches are added to a frame.
 	frameBytes = 512 << 10
 	// The retry delay after a temporary refusal that names none.
-	retryTime = 200 * time.Millisecond
+	defaultRetryDelay = 200 * time.Millisecond
 	// How often to retry an attachment that a policy has denied.
-	barredTime = 5 * time.Second
+	deniedRetryInterval = 5 * time.Second
 	// The share of a draining broker's deadline that may be used to finish running tasks.
 	drainShare = 0.8
 )
 
 var (
-	errSilent = errors.New("the broker was not heard from for too long")
-	errLeave  = errors.New("the broker has asked to reconnect")
+	errHeartbeatTimeout = errors.New("the broker was not heard from for too long")
+	errGoAway           = errors.New("the broker has asked to reconnect")
 )
 
 // session implements docs/protocol.md over any number of consecutive connections. It keeps its leases across
@@ -54,7 +54,7 @@ type session struct {
 	log       *slog.Logger
 	proxyCuts proxyCutDetector
 	// Closed when the session is over.
-	over chan struct{}
+	terminated chan struct{}
 
 	mu sync.Mutex
 	// Signalled after each state change that a goroutine may be waiting for.
@@ -67,11 +67,11 @@ type session struct {
 	level     uint32
 	heartbeat time.Duration
 	// Why there is no connection.
-	trouble error
+	lastError error
 	// The redirect address from a draining broker.
 	next string
 	// closing: Close was called, so no worker may start. saidGoodbye: the goodbye was sent.
-	closing, gone bool
+	closing, saidGoodbye bool
 	// Why the session has ended.
 	err         error
 	last        uint64
@@ -95,10 +95,10 @@ type attachment struct {
 	// Closed when the broker has accepted it.
 	ready chan struct{}
 	// Whether a policy change has revoked the permission.
-	barred bool
+	denied bool
 	// Closed when there will be no more deliveries, because of err.
-	over chan struct{}
-	err  error
+	terminated chan struct{}
+	err        error
 }
 
 func (a *attachment) accepted() bool {
@@ -148,7 +148,7 @@ func newSession(dialer dialer, client string, log *slog.Logger) *session {
 		client:      client,
 		log:         log,
 		proxyCuts:   proxyCutDetector{log: log},
-		over:        make(chan struct{}),
+		terminated:  make(chan struct{}),
 		heartbeat:   3 * time.Second,
 		attachments: map[uint32]*attachment{},
 		held:        map[string]*lease{},
@@ -160,21 +160,21 @@ func newSession(dialer dialer, client string, log *slog.Logger) *session {
 
 // run reconnects until ctx is done, the session is closed, or the broker refuses it permanently.
 func (s *session) run(ctx context.Context) {
-	told := map[string]bool{}
+	logged := map[string]bool{}
 	for failures := 0; ; {
-		welcomed, err := s.converse(ctx, failures)
+		welcomed, err := s.runConnection(ctx, failures)
 		if welcomed {
 			failures = 0
-			clear(told)
+			clear(logged)
 		}
 		s.mu.Lock()
-		gone := s.gone || ctx.Err() != nil
+		saidGoodbye := s.saidGoodbye || ctx.Err() != nil
 		s.mu.Unlock()
-		if gone {
+		if saidGoodbye {
 			s.end(ErrClosed)
 			return
 		}
-		pause := min(firstPause<<min(failures, 10), maxPause)
+		pause := min(initialBackoff<<min(failures, 10), maxBackoff)
 		pause -= rand.N(pause / 2)
 		failures++
 		if refusal := (*Error)(nil); errors.As(err, &refusal) {
@@ -186,7 +186,7 @@ func (s *session) run(ctx context.Context) {
 				s.mu.Lock()
 				s.id = ""
 				s.mu.Unlock()
-			case final[refusal.Code] && !expired:
+			case fatalCodes[refusal.Code] && !expired:
 				s.end(err)
 				return
 			}
@@ -195,8 +195,8 @@ func (s *session) run(ctx context.Context) {
 		if s.proxyCuts.disconnected(err) {
 			// The next attempt shows whether the proxy or the broker is at fault.
 			s.log.Debug("reconnecting to AgentHub", "error", err)
-		} else if text := err.Error(); !told[text] && !errors.Is(err, errLeave) {
-			told[text] = true
+		} else if text := err.Error(); !logged[text] && !errors.Is(err, errGoAway) {
+			logged[text] = true
 			s.log.Warn("reconnecting to AgentHub", "error", err)
 		}
 		select {
@@ -206,7 +206,7 @@ func (s *session) run(ctx context.Context) {
 	}
 }
 
-var final = map[codes.Code]bool{
+var fatalCodes = map[codes.Code]bool{
 	codes.InvalidArgument:  true,
 	codes.PermissionDenied: true,
 	codes.Unauthenticated:  true,
@@ -214,7 +214,7 @@ var final = map[codes.Code]bool{
 }
 
 // runConnection connects, and handles incoming frames until the connection ends.
-func (s *session) converse(ctx context.Context, failures int) (welcomed bool, err error) {
+func (s *session) runConnection(ctx context.Context, failures int) (welcomed bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s.mu.Lock()
@@ -229,21 +229,21 @@ func (s *session) converse(ctx context.Context, failures int) (welcomed bool, er
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.link, s.trouble = nil, err
+		s.link, s.lastError = nil, err
 	}()
 	conn, outgoing, err := s.dialer.dial(ctx, address, failures)
 	if err != nil {
 		return false, err
 	}
 	defer conn.Close()
-	silence := time.AfterFunc(time.Duration(min(failures+1, maxPatience))*answerTime, func() { cancel(errSilent) })
-	defer silence.Stop()
+	watchdog := time.AfterFunc(time.Duration(min(failures+1, maxDialTimeoutFactor))*dialTimeout, func() { cancel(errHeartbeatTimeout) })
+	defer watchdog.Stop()
 	stream, err := pb.NewBrokerClient(conn).Connect(outgoing(ctx))
 	if err != nil {
-		return false, cmp.Or(context.Cause(ctx), error(ended(err, nil)))
+		return false, cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
 	}
-	l := &link{conn: conn, outgoing: outgoing, leave: func() { cancel(errLeave) }, wake: make(chan struct{}, 1)}
-	s.introduce(l)
+	l := &link{conn: conn, outgoing: outgoing, disconnect: func() { cancel(errGoAway) }, wake: make(chan struct{}, 1)}
+	s.sendHello(l)
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
@@ -261,17 +261,17 @@ func (s *session) converse(ctx context.Context, failures int) (welcomed bool, er
 			err = status.Error(codes.Unavailable, "the broker has ended the connection")
 		}
 		if err != nil {
-			return l.welcomed, cmp.Or(context.Cause(ctx), error(ended(err, stream.Trailer())))
+			return l.welcomed, cmp.Or(context.Cause(ctx), error(statusError(err, stream.Trailer())))
 		}
 		s.mu.Lock()
-		s.hear(l, frame)
-		silence.Reset(3 * s.heartbeat)
+		s.handleFrame(l, frame)
+		watchdog.Reset(3 * s.heartbeat)
 		s.mu.Unlock()
 	}
 }
 
 // sendHello sends the hello with the session's leases and attachments.
-func (s *session) introduce(l *link) {
+func (s *session) sendHello(l *link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.incarnation++
@@ -284,17 +284,17 @@ func (s *session) introduce(l *link) {
 		frame.Attach = append(frame.Attach, each.spec)
 	}
 	s.link = l
-	l.say(frame)
+	l.send(frame)
 }
 
 // write sends the queued frames and the heartbeats.
 func (s *session) write(ctx context.Context, l *link, stream pb.Broker_ConnectClient) error {
-	var beat time.Time
+	var nextHeartbeat time.Time
 	for {
 		s.mu.Lock()
-		if l.welcomed && !time.Now().Before(beat) {
-			beat = time.Now().Add(s.heartbeat)
-			l.say(&pb.ClientFrame{Heartbeat: s.pulse()})
+		if l.welcomed && !time.Now().Before(nextHeartbeat) {
+			nextHeartbeat = time.Now().Add(s.heartbeat)
+			l.send(&pb.ClientFrame{Heartbeat: s.newHeartbeat()})
 		}
 		frames := l.take()
 		s.mu.Unlock()
@@ -309,8 +309,8 @@ func (s *session) write(ctx context.Context, l *link, stream pb.Broker_ConnectCl
 		}
 		// Before the welcome there are no heartbeats, and the welcome wakes us.
 		var due <-chan time.Time
-		if !beat.IsZero() {
-			due = time.After(time.Until(beat))
+		if !nextHeartbeat.IsZero() {
+			due = time.After(time.Until(nextHeartbeat))
 		}
 		select {
 		case <-ctx.Done():
@@ -322,7 +322,7 @@ func (s *session) write(ctx context.Context, l *link, stream pb.Broker_ConnectCl
 }
 
 // newHeartbeat returns a heartbeat, which renews all leases and carries their count and hash.
-func (s *session) pulse() *pb.Heartbeat {
+func (s *session) newHeartbeat() *pb.Heartbeat {
 	var hash uint32
 	for id := range s.held {
 		for word := range 4 {
@@ -349,7 +349,7 @@ func (s *session) leases() [][]byte {
 }
 
 // handleFrame handles a frame from the broker.
-func (s *session) hear(l *link, frame *pb.ServerFrame) {
+func (s *session) handleFrame(l *link, frame *pb.ServerFrame) {
 	if frame.Welcome != nil {
 		s.welcomed(l, frame.Welcome)
 	}
@@ -377,19 +377,19 @@ func (s *session) hear(l *link, frame *pb.ServerFrame) {
 	}
 	for _, each := range frame.Cancel {
 		if each.Refusal != nil && refused(each.Refusal).temporary() {
-			s.repeat(each.Call, refused(each.Refusal).RetryAfter)
+			s.retryAfter(each.Call, refused(each.Refusal).RetryAfter)
 		} else {
 			s.answered(each.Call, answer{})
 		}
 	}
 	if frame.ListInFlight {
-		l.say(&pb.ClientFrame{InFlight: &pb.InFlight{Leases: s.leases()}})
+		l.send(&pb.ClientFrame{InFlight: &pb.InFlight{Leases: s.leases()}})
 	}
 	if frame.GoAway != nil {
-		s.sentAway(l, frame.GoAway)
+		s.handleGoAway(l, frame.GoAway)
 	}
 	if l.draining && len(s.held) == 0 && !s.settling() {
-		l.leave()
+		l.disconnect()
 	}
 }
 
@@ -404,31 +404,31 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 			s.drop(each, errors.New("the broker has given the session up"))
 		} else if left := time.Until(each.until); left > 0 {
 			// The extension may have been lost with the connection.
-			l.say(&pb.ClientFrame{Extend: []*pb.Extend{{Lease: each.id, RunMs: milliseconds(left)}}})
+			l.send(&pb.ClientFrame{Extend: []*pb.Extend{{Lease: each.id, RunMs: milliseconds(left)}}})
 		}
 	}
 	for _, number := range slices.Sorted(maps.Keys(s.calls)) {
-		s.say(number)
+		s.send(number)
 	}
 	s.changed.Broadcast()
 }
 
-func (s *session) sentAway(l *link, away *pb.GoAway) {
+func (s *session) handleGoAway(l *link, away *pb.GoAway) {
 	if !away.Draining {
 		// A redirect for rebalancing is ignored, because its address may be unreachable from here.
 		if away.Address == "" {
-			l.leave()
+			l.disconnect()
 		}
 		return
 	}
 	s.next = away.Address
 	if away.Address != "" {
-		l.leave()
+		l.disconnect()
 		return
 	}
 	// There may be no other broker, so finish running tasks first.
 	l.draining = true
-	time.AfterFunc(time.Duration(float64(away.DeadlineMs)*drainShare)*time.Millisecond, l.leave)
+	time.AfterFunc(time.Duration(float64(away.DeadlineMs)*drainShare)*time.Millisecond, l.disconnect)
 }
 
 // await blocks until ready returns true. It fails if ctx is done or the session ends first. The caller holds s.mu.
@@ -456,8 +456,8 @@ func (s *session) connected(ctx context.Context) (*link, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.await(ctx, func() bool { return s.link != nil && s.link.welcomed })
-	if err != nil && s.err == nil && s.trouble != nil {
-		err = fmt.Errorf("%w (%w)", s.trouble, err)
+	if err != nil && s.err == nil && s.lastError != nil {
+		err = fmt.Errorf("%w (%w)", s.lastError, err)
 	}
 	return s.link, err
 }
@@ -476,7 +476,7 @@ func (s *session) end(err error) {
 	for _, each := range s.attachments {
 		s.detach(each, err)
 	}
-	close(s.over)
+	close(s.terminated)
 	s.changed.Broadcast()
 }
 
@@ -495,9 +495,9 @@ func (s *session) attach(spec *pb.Attach, deliver func(*pb.Delivery, *lease)) (*
 	}
 	s.last++
 	spec.Attachment = uint32(s.last)
-	a := &attachment{spec: spec, deliver: deliver, ready: make(chan struct{}), over: make(chan struct{})}
+	a := &attachment{spec: spec, deliver: deliver, ready: make(chan struct{}), terminated: make(chan struct{})}
 	s.attachments[spec.Attachment] = a
-	s.link.say(&pb.ClientFrame{Attach: []*pb.Attach{spec}})
+	s.link.send(&pb.ClientFrame{Attach: []*pb.Attach{spec}})
 	return a, nil
 }
 
@@ -508,9 +508,9 @@ func (s *session) detach(a *attachment, why error) {
 	}
 	delete(s.attachments, a.spec.Attachment)
 	a.err = why
-	close(a.over)
+	close(a.terminated)
 	s.changed.Broadcast()
-	s.link.say(&pb.ClientFrame{Detach: []*pb.Detach{{Attachment: a.spec.Attachment}}})
+	s.link.send(&pb.ClientFrame{Detach: []*pb.Detach{{Attachment: a.spec.Attachment}}})
 }
 
 func (s *session) attached(attached *pb.Attached) {
@@ -522,20 +522,20 @@ func (s *session) attached(attached *pb.Attached) {
 		if !a.accepted() {
 			close(a.ready)
 		}
-		a.barred = false
+		a.denied = false
 		return
 	}
 	refusal := refused(attached.Refusal)
-	pause := max(refusal.RetryAfter, retryTime)
+	pause := max(refusal.RetryAfter, defaultRetryDelay)
 	switch {
 	case refusal.temporary():
 	// A denied reply mailbox is not retried, so that requests fail instead of waiting forever.
 	case refusal.Code == codes.PermissionDenied && a.accepted() && !strings.HasPrefix(a.spec.Mailbox, "reply:"):
-		if !a.barred {
+		if !a.denied {
 			s.log.Error("detached, until a policy allows it again", "mailbox", a.spec.Mailbox, "error", refusal)
 		}
-		a.barred = true
-		pause = barredTime
+		a.denied = true
+		pause = deniedRetryInterval
 	default:
 		s.detach(a, refusal)
 		return
@@ -546,7 +546,7 @@ func (s *session) attached(attached *pb.Attached) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.attachments[a.spec.Attachment] == a {
-			l.say(&pb.ClientFrame{Attach: []*pb.Attach{a.spec}})
+			l.send(&pb.ClientFrame{Attach: []*pb.Attach{a.spec}})
 		}
 	})
 }
@@ -595,7 +595,7 @@ func (s *session) settle(held *lease, settlement *pb.Settlement) {
 
 func (s *session) finish(lease []byte, settlement *pb.Settlement) *call {
 	settlement.Lease = lease
-	return s.begin(&pb.ClientFrame{Settle: []*pb.Settle{{Settlements: []*pb.Settlement{settlement}}}})
+	return s.startCall(&pb.ClientFrame{Settle: []*pb.Settle{{Settlements: []*pb.Settlement{settlement}}}})
 }
 
 // release returns the settlement that requeues a task without using an attempt.
@@ -604,7 +604,7 @@ func release(after time.Duration) *pb.Settlement {
 }
 
 // releaseAll requeues the tasks that an attachment still holds, without using an attempt.
-func (s *session) handBack(a *attachment) {
+func (s *session) releaseAll(a *attachment) {
 	for _, each := range s.held {
 		if each.attachment == a {
 			s.settle(each, release(0))
@@ -634,7 +634,7 @@ func (s *session) settled(ack *pb.SettleAck) {
 		refusal := refused(each)
 		settlement := c.frame.Settle[0].Settlements[0]
 		if refusal.temporary() {
-			s.repeat(ack.Batch, refusal.RetryAfter)
+			s.retryAfter(ack.Batch, refusal.RetryAfter)
 			return
 		}
 		if refusal.Code == codes.ResourceExhausted && settlement.GetFailed() == nil {
@@ -654,14 +654,14 @@ func (s *session) extend(held *lease, by time.Duration) {
 	defer s.mu.Unlock()
 	if s.held[string(held.id)] == held {
 		held.until = time.Now().Add(by)
-		s.link.say(&pb.ClientFrame{Extend: []*pb.Extend{{Lease: held.id, RunMs: milliseconds(by)}}})
+		s.link.send(&pb.ClientFrame{Extend: []*pb.Extend{{Lease: held.id, RunMs: milliseconds(by)}}})
 	}
 }
 
 // ── Calls ────────────────────────────────────────────────────────────────────────────────────────
 
 // startCall sends a frame, and resends it on each new connection until it is acknowledged.
-func (s *session) begin(frame *pb.ClientFrame) *call {
+func (s *session) startCall(frame *pb.ClientFrame) *call {
 	s.last++
 	for _, each := range frame.Publish {
 		each.Batch = s.last
@@ -681,21 +681,21 @@ func (s *session) begin(frame *pb.ClientFrame) *call {
 	if frame.Publish != nil {
 		s.unacknowledged += c.size
 	}
-	s.say(s.last)
+	s.send(s.last)
 	return c
 }
 
-func (s *session) say(number uint64) {
+func (s *session) send(number uint64) {
 	c := s.calls[number]
 	// The broker's limits are unknown until the welcome.
 	if c == nil || s.link == nil || !s.link.welcomed {
 		return
 	}
-	if most := int(s.limits.GetFrameBytes()); most > 0 && c.size > most {
+	if limit := int(s.limits.GetFrameBytes()); limit > 0 && c.size > limit {
 		// The broker would end this connection, and the next one as well.
 		s.answered(number, answer{err: &Error{
 			Code:    codes.ResourceExhausted,
-			Message: fmt.Sprintf("%d bytes at once are too many (grpc.maxMessageBytes is %d)", c.size, most),
+			Message: fmt.Sprintf("%d bytes at once are too many (grpc.maxMessageBytes is %d)", c.size, limit),
 			Limit:   "grpc.maxMessageBytes",
 		}})
 		return
@@ -713,11 +713,11 @@ func (s *session) say(number uint64) {
 func (s *session) taskBytes() int { return int(cmp.Or(s.limits.GetTaskBytes(), math.MaxInt32)) }
 
 // retryAfter resends a call after a temporary refusal.
-func (s *session) repeat(number uint64, after time.Duration) {
-	time.AfterFunc(max(after, retryTime), func() {
+func (s *session) retryAfter(number uint64, after time.Duration) {
+	time.AfterFunc(max(after, defaultRetryDelay), func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.say(number)
+		s.send(number)
 	})
 }
 

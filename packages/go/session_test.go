@@ -17,7 +17,7 @@ func leaseOf(number byte) []byte { return bytes.Repeat([]byte{number}, 24) }
 func TestAbortedLeaseIsReleasedWhenItsWorkHasStopped(t *testing.T) {
 	b, client := startScripted(t)
 	started, finish := make(chan string, 2), make(chan bool)
-	employ(t, client, "worker", func(_ context.Context, task *Task) (any, error) {
+	startWorker(t, client, "worker", func(_ context.Context, task *Task) (any, error) {
 		started <- task.ID
 		select {
 		case <-finish:

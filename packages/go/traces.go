@@ -16,7 +16,7 @@ import (
 
 // startSpan starts a span for an operation on a task, with the global provider. Without a provider, the span is a
 // no-op.
-func begin(ctx context.Context, what string, kind trace.SpanKind, task *pb.Task) (context.Context, trace.Span) {
+func startSpan(ctx context.Context, what string, kind trace.SpanKind, task *pb.Task) (context.Context, trace.Span) {
 	name := strings.TrimSuffix(what+" task:"+task.Type, ":")
 	ctx, span := otel.Tracer("agenthub").Start(ctx, name, trace.WithSpanKind(kind))
 	// Most programs don't trace, and should not pay for this.
@@ -54,18 +54,18 @@ func spanOf(headers map[string]string) trace.SpanContext {
 }
 
 // startPublishSpan starts the span of a publish, and injects its context into the headers of the tasks.
-func publishing(ctx context.Context, tasks []*pb.Task) trace.Span {
+func startPublishSpan(ctx context.Context, tasks []*pb.Task) trace.Span {
 	about := &pb.Task{}
 	if len(tasks) == 1 {
 		about = tasks[0]
 	}
-	ctx, span := begin(ctx, "publish", trace.SpanKindProducer, about)
-	if named := headersOf(ctx); len(named) > 0 {
+	ctx, span := startSpan(ctx, "publish", trace.SpanKindProducer, about)
+	if traceHeaders := headersOf(ctx); len(traceHeaders) > 0 {
 		for _, each := range tasks {
 			// Copy the headers, because the map belongs to the caller.
-			headers := maps.Clone(named)
+			headers := maps.Clone(traceHeaders)
 			for name, value := range each.Headers {
-				if named[name] == "" {
+				if traceHeaders[name] == "" {
 					headers[name] = value
 				}
 			}

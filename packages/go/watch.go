@@ -13,7 +13,7 @@ import (
 )
 
 // The polling interval of Watch.
-const watchPause = 250 * time.Millisecond
+const watchInterval = 250 * time.Millisecond
 
 // TaskState is the state of a task.
 type TaskState int
@@ -84,38 +84,38 @@ func eventOf(event *pb.TaskEvent) TaskEvent {
 // high load, or if the channel is not read for ten seconds; that is logged.
 func (c *Client) Watch(ctx context.Context, mailbox string, types ...string) (<-chan TaskEvent, error) {
 	request := &pb.WatchTasksRequest{Mailbox: mailbox, Types: types}
-	if _, err := c.happened(ctx, request); err != nil {
+	if _, err := c.pollEvents(ctx, request); err != nil {
 		return nil, err
 	}
 	events := make(chan TaskEvent)
 	go func() {
 		defer close(events)
-		trouble, pause := "", watchPause
+		lastError, pause := "", watchInterval
 		for {
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():
 				return
-			case <-c.session.over:
+			case <-c.session.terminated:
 				return
 			}
-			found, err := c.happened(ctx, request)
-			pause = watchPause
+			found, err := c.pollEvents(ctx, request)
+			pause = watchInterval
 			if err == nil {
-				trouble = ""
-			} else if trouble != err.Error() && ctx.Err() == nil {
-				trouble = err.Error()
+				lastError = ""
+			} else if lastError != err.Error() && ctx.Err() == nil {
+				lastError = err.Error()
 				c.log.Warn("a mailbox can't be watched now", "mailbox", mailbox, "error", err)
 			}
 			if status.Code(err) == codes.PermissionDenied {
-				pause = barredTime
+				pause = deniedRetryInterval
 			}
 			for _, each := range found {
 				select {
 				case events <- eventOf(each):
 				case <-ctx.Done():
 					return
-				case <-c.session.over:
+				case <-c.session.terminated:
 					return
 				}
 			}
@@ -125,8 +125,8 @@ func (c *Client) Watch(ctx context.Context, mailbox string, types ...string) (<-
 }
 
 // pollEvents returns the events since the previous call, and advances the position in request.
-func (c *Client) happened(ctx context.Context, request *pb.WatchTasksRequest) ([]*pb.TaskEvent, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+func (c *Client) pollEvents(ctx context.Context, request *pb.WatchTasksRequest) ([]*pb.TaskEvent, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	found, err := pb.NewBrokerClient(c).WatchTasks(ctx, request)
 	if err != nil {
@@ -168,7 +168,7 @@ func (c *Client) Listen(ctx context.Context, mailbox string, types ...string) (<
 	})
 	select {
 	case <-a.ready:
-	case <-a.over:
+	case <-a.terminated:
 		return nil, a.err
 	}
 	tasks := make(chan *Task)
@@ -177,16 +177,16 @@ func (c *Client) Listen(ctx context.Context, mailbox string, types ...string) (<
 		for {
 			s.mu.Lock()
 			_ = s.await(ctx, func() bool { return len(waiting) > 0 || a.err != nil })
-			heard := waiting
+			received := waiting
 			waiting = nil
 			s.mu.Unlock()
-			if len(heard) == 0 {
+			if len(received) == 0 {
 				return
 			}
-			for _, each := range heard {
+			for _, each := range received {
 				select {
 				case tasks <- each:
-				case <-a.over:
+				case <-a.terminated:
 					return
 				}
 			}

@@ -21,7 +21,7 @@ const (
 )
 
 // How long a handler keeps its slot after its ctx has ended.
-var heedTime = 10 * time.Second
+var abortGrace = 10 * time.Second
 
 // Handler processes a task. Its return value is the result: bytes, text, or a JSON-serializable value. After an error
 // the task is retried until its attempts are used up; see [Permanent] and [RetryLater].
@@ -57,7 +57,7 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		task := taskOf(delivery.Task, delivery.Attempt, delivery.AcceptedAtMs)
 		task.job = j
 		ctx = trace.ContextWithRemoteSpanContext(ctx, spanOf(task.Headers))
-		ctx, span := begin(ctx, "process", trace.SpanKindConsumer, delivery.Task)
+		ctx, span := startSpan(ctx, "process", trace.SpanKindConsumer, delivery.Task)
 		defer span.End()
 		answer, err := handler(ctx, task)
 		if err == nil {
@@ -112,11 +112,11 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 	}
 	// Handlers outlive ctx by the grace period.
 	w := &worker{
-		client:   c,
-		ctx:      context.WithoutCancel(ctx),
-		handle:   handle,
-		places:   make(chan struct{}, concurrency),
-		heedTime: heedTime,
+		client:     c,
+		ctx:        context.WithoutCancel(ctx),
+		handle:     handle,
+		slots:      make(chan struct{}, concurrency),
+		abortGrace: abortGrace,
 	}
 	s := c.session
 	s.mu.Lock()
@@ -131,7 +131,7 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 	}
 	select {
 	case <-ctx.Done():
-	case <-a.over:
+	case <-a.terminated:
 	}
 	s.mu.Lock()
 	s.detach(a, nil)
@@ -140,7 +140,7 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 	timer := time.AfterFunc(grace, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.handBack(a)
+		s.releaseAll(a)
 	})
 	defer timer.Stop()
 	w.running.Wait()
@@ -155,9 +155,9 @@ type worker struct {
 	ctx    context.Context
 	handle handle
 	// A semaphore that limits the running handlers.
-	places   chan struct{}
-	heedTime time.Duration
-	running  sync.WaitGroup
+	slots      chan struct{}
+	abortGrace time.Duration
+	running    sync.WaitGroup
 }
 
 func (w *worker) deliver(delivery *pb.Delivery, held *lease) {
@@ -175,27 +175,27 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	}()
 	// The broker delivers no more tasks than there are slots, but does not count aborted handlers that are still running.
 	select {
-	case w.places <- struct{}{}:
+	case w.slots <- struct{}{}:
 	default:
-		if !w.awaitPlace(ctx, held) {
+		if !w.awaitSlot(ctx, held) {
 			return
 		}
 	}
-	leave := sync.OnceFunc(func() { <-w.places })
-	defer leave()
+	freeSlot := sync.OnceFunc(func() { <-w.slots })
+	defer freeSlot()
 	if ctx.Err() != nil {
 		return
 	}
-	heeded := context.AfterFunc(ctx, func() { time.AfterFunc(w.heedTime, leave) })
-	defer heeded()
+	stopAbortTimer := context.AfterFunc(ctx, func() { time.AfterFunc(w.abortGrace, freeSlot) })
+	defer stopAbortTimer()
 	log := w.client.log.With("mailbox", held.attachment.spec.Mailbox, "attempt", delivery.Attempt)
 	settlement = failure("the handler has ended its goroutine", true)
 	// The task must be settled even after a panic or runtime.Goexit.
 	defer func() {
-		if fault := recover(); fault != nil {
+		if recovered := recover(); recovered != nil {
 			stack := string(debug.Stack())
-			log.Error("a handler has panicked", "panic", fault, "stack", stack)
-			settlement = panicFailure(fault, stack)
+			log.Error("a handler has panicked", "panic", recovered, "stack", stack)
+			settlement = panicFailure(recovered, stack)
 		}
 	}()
 	var err error
@@ -207,11 +207,11 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 
 // awaitSlot waits for an aborted handler to free its slot, and reports whether one did before ctx ended. The wait does
 // not use up the task's time limit.
-func (w *worker) awaitPlace(ctx context.Context, held *lease) bool {
+func (w *worker) awaitSlot(ctx context.Context, held *lease) bool {
 	s := w.client.session
-	s.extend(held, 2*w.heedTime)
+	s.extend(held, 2*w.abortGrace)
 	select {
-	case w.places <- struct{}{}:
+	case w.slots <- struct{}{}:
 		s.extend(held, 0)
 		return true
 	case <-ctx.Done():
@@ -226,8 +226,8 @@ type job struct {
 	log     *slog.Logger
 }
 
-func (j *job) progress(percent int, message string, soFar any) {
-	payload, contentType, err := encode("progress", soFar)
+func (j *job) progress(percent int, message string, data any) {
+	payload, contentType, err := encode("progress", data)
 	if err != nil {
 		j.log.Warn("a progress report is not sent", "error", err)
 		return
@@ -245,7 +245,7 @@ func (j *job) progress(percent int, message string, soFar any) {
 	if size := len(payload) + len(message); size > s.taskBytes() {
 		j.log.Warn("a progress report is too large, and not sent", "bytes", size, "limits.taskBytes", s.taskBytes())
 	} else if s.held[string(j.lease.id)] == j.lease {
-		s.link.say(&pb.ClientFrame{Progress: []*pb.ProgressUpdate{update}})
+		s.link.send(&pb.ClientFrame{Progress: []*pb.ProgressUpdate{update}})
 	}
 }
 
@@ -255,10 +255,10 @@ func (c *Client) completed(answer any) (*pb.Settlement, error) {
 		return nil, Permanent(err)
 	}
 	c.session.mu.Lock()
-	most := c.session.taskBytes()
+	limit := c.session.taskBytes()
 	c.session.mu.Unlock()
-	if len(payload) > most {
-		return nil, Permanent(fmt.Errorf("a result of %d bytes: limits.taskBytes is %d; answer with a reference", len(payload), most))
+	if len(payload) > limit {
+		return nil, Permanent(fmt.Errorf("a result of %d bytes: limits.taskBytes is %d; answer with a reference", len(payload), limit))
 	}
 	return &pb.Settlement{Verdict: &pb.Settlement_Completed{
 		Completed: &pb.Completed{Payload: payload, ContentType: contentType},

@@ -624,7 +624,7 @@ hub.close()
     const { stdout } = await python.evaluate(`
 from agenthub import Hub, requester
 
-requester.REMEMBERED = 1
+requester.MAX_REMEMBERED = 1
 for _ in range(2):
     hub = Hub("${address}", "asker")
     for _ in range(2):

@@ -34,7 +34,7 @@ class Job:
         self.attempt: int = delivery.attempt
         """The attempt number, from 1."""
         self._aborted = aborted
-        self._looks = False
+        self._has_read_aborted = False
         self._session = session
         self._lease = delivery.lease
 
@@ -44,13 +44,13 @@ class Job:
 
         If the handler has read this property, what it returns after an abort is discarded.
         """
-        self._looks = True
+        self._has_read_aborted = True
         return self._aborted
 
     @property
     def given_up(self) -> bool:
         """Whether the task was aborted and the handler has read `aborted`, so that its output may be partial."""
-        return self._looks and self._aborted.is_set()
+        return self._has_read_aborted and self._aborted.is_set()
 
     def progress(self, percent: float, message: str = "", data: object = None) -> None:
         """Reports progress to the requester. `data` is partial output, encoded like a result. Best effort."""
@@ -67,7 +67,7 @@ class Job:
             # The broker would end the connection.
             log.warning("a progress report of %d bytes is too large, and not sent", size)
         else:
-            self._session._say(progress=[update])
+            self._session._send_frame(progress=[update])
 
     def extend(self, seconds: float) -> None:
         """Extends the time limit to `seconds` from now, if the task has `max_run_s`."""
@@ -148,12 +148,12 @@ def threaded(handler: Handler) -> Handler:
     except ValueError:  # Some built-in functions have no signature.
         pass
     try:
-        return on_loop(asyncio.get_running_loop(), whole(handler))
+        return on_loop(asyncio.get_running_loop(), discard_after_abort(handler))
     except RuntimeError:
-        return whole(handler)
+        return discard_after_abort(handler)
 
 
-def whole(handler: Handler) -> Handler:
+def discard_after_abort(handler: Handler) -> Handler:
     def handle(task: Message, job: Job) -> object:
         answer = handler(task, job)
         if job.given_up:

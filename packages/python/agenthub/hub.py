@@ -125,7 +125,7 @@ class Hub(Session):
                 raise RuntimeError("an async handler runs on the event loop: call `work` in a coroutine")
         handler = threaded(handler)
         with self._lock:
-            if self._over.is_set():
+            if self._terminated.is_set():
                 raise self._error or RuntimeError("the session is over")
             if mailbox.startswith("reply:") and mailbox in [each.mailbox for each in self._attachments.values()]:
                 # Two readers would each get only some of the results.
@@ -139,7 +139,7 @@ class Hub(Session):
             number = next(same, 0) or next(self._numbers)
             attach = session_pb2.Attach(attachment=number, mailbox=mailbox, window=window, agent=agent, types=types)
             self._attachments[number] = attach
-            self._say(attach=[attach])
+            self._send_frame(attach=[attach])
             if worker := self._workers.get(number):
                 worker._replace(handler, attach)
                 return worker
@@ -168,14 +168,14 @@ class Hub(Session):
 
         The ack's `duplicate` says whether the task was dropped because its id was in use; None means unknown.
         """
-        return self._publisher.unattended(self._publisher.publish(task(mailbox, payload, **fields)))
+        return self._publisher.guard(self._publisher.publish(task(mailbox, payload, **fields)))
 
     def publish_batch(self, tasks: Iterable[task_pb2.Task]) -> Answer[PublishAck]:
         """Publishes many tasks at once. If some are refused, the answer raises, and the others are still accepted.
 
         The ack's `is_duplicate(index)` says for each task whether its id was in use.
         """
-        return self._publisher.unattended(self._publisher.publish_batch(tasks))
+        return self._publisher.guard(self._publisher.publish_batch(tasks))
 
     def request(
         self,
@@ -199,7 +199,7 @@ class Hub(Session):
             raise ValueError(
                 "a task that repeats has many results: publish it with a requester, and read its `results`"
             )
-        asked = task(mailbox, payload, **fields)
+        message = task(mailbox, payload, **fields)
         self._check_process()
         callback = None if on_progress is None else ProgressCallback(on_progress, self._threads)
         request = Request(callback)
@@ -208,7 +208,7 @@ class Hub(Session):
             if not self._replies:
                 self._replies = self._attach(self._requester.answered, f"reply:{self._agent}", 100, self._agent)
                 self._requester.start()
-        self._requester.ask(asked, request)
+        self._requester.submit(message, request)
         return request
 
     def get_task(

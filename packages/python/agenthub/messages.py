@@ -154,7 +154,7 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
     """
     data, content_type = encode(payload)
     capability = mailbox.removeprefix("type:") if mailbox.startswith("type:") else ""
-    made = task_pb2.Task(to=checked_text(mailbox, "mailbox"), payload=data, content_type=content_type, type=capability)
+    built = task_pb2.Task(to=checked_text(mailbox, "mailbox"), payload=data, content_type=content_type, type=capability)
     value: Any
     for name, value in fields.items():
         known: dict[str, Any] = {name: value}
@@ -167,12 +167,12 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
                 for key, text in (value or {}).items():
                     checked_text(key, f"the name {key!r}")
                     checked_text(text, f"headers[{key!r}]")
-            made.MergeFrom(task_pb2.Task(**known))
+            built.MergeFrom(task_pb2.Task(**known))
         except (AttributeError, TypeError, ValueError) as error:
             raise ValueError(f"{name}={value!r}: {error}") from error
-    if made.keep_result and not made.id:
+    if built.keep_result and not built.id:
         raise ValueError("keep_result needs an id of your own, by which you ask for the result again")
-    return made
+    return built
 
 
 def milliseconds(seconds: float) -> int:

@@ -30,7 +30,7 @@ class OtelTraces(Traces):
         self._types: set[str] = set()
 
     def publish(self, task: task_pb2.Task) -> Span:
-        attributes = operation("publish", "send") | about(task)
+        attributes = operation("publish", "send") | task_attributes(task)
         return self._start("publish", task.type, SpanKind.PRODUCER, attributes)
 
     def publish_batch(self, tasks: Sequence[task_pb2.Task]) -> Span:
@@ -39,10 +39,10 @@ class OtelTraces(Traces):
         return self._start("publish", types.pop() if len(types) == 1 else "", SpanKind.PRODUCER, attributes)
 
     def request(self, task: task_pb2.Task) -> Span:
-        return self._start("request", task.type, SpanKind.CLIENT, operation("request") | about(task))
+        return self._start("request", task.type, SpanKind.CLIENT, operation("request") | task_attributes(task))
 
     def process(self, task: task_pb2.Task, attempt: int) -> Span:
-        attributes = operation("process", "process") | about(task) | {"agenthub.attempt": attempt}
+        attributes = operation("process", "process") | task_attributes(task) | {"agenthub.attempt": attempt}
         parent = extract(task.headers)
         published = trace.get_current_span(parent).get_span_context()
         links = [trace.Link(published)] if published.is_valid else []
@@ -105,5 +105,5 @@ def operation(name: str, kind: str = "") -> Attributes:
     return attributes | {"messaging.operation.type": kind} if kind else attributes
 
 
-def about(task: task_pb2.Task) -> Attributes:
+def task_attributes(task: task_pb2.Task) -> Attributes:
     return {"messaging.destination.name": task.to, "messaging.message.id": task.id, "agenthub.task.type": task.type}

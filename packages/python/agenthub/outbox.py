@@ -12,7 +12,7 @@ RESOURCE_EXHAUSTED = grpc.StatusCode.RESOURCE_EXHAUSTED.value[0]
 
 
 @dataclass
-class Unanswered:
+class Unacknowledged:
     """Keeps duplicate checks truthful across resends: a task must not be reported as a duplicate of its own copy."""
 
     frame: session_pb2.ClientFrame
@@ -28,7 +28,7 @@ class Unanswered:
         self._in_transit = True
         return self.frame
 
-    def refused_for_now(self, ack: session_pb2.PublishAck) -> None:
+    def refused_temporarily(self, ack: session_pb2.PublishAck) -> None:
         """Records an ack with a temporary refusal, after which the whole batch is resent."""
         self._known.duplicates.extend(ack.duplicates)
         self._known.created.extend(ack.created)

@@ -62,12 +62,12 @@ class Publisher:
 
     def publish_batch(self, tasks: Iterable[task_pb2.Task]) -> Answer[PublishAck]:
         """Publishes any number of tasks. Indexes in the ack are positions in `tasks`."""
-        batches = list(portions(tasks))
+        batches = list(split_batches(tasks))
         for batch in batches:
             assign_ids(batch)
         return self._send(batches, self._traces.publish_batch([task for batch in batches for task in batch.tasks]))
 
-    def unattended(self, answer: Answer[PublishAck]) -> Answer[PublishAck]:
+    def guard(self, answer: Answer[PublishAck]) -> Answer[PublishAck]:
         """Guards a publish whose caller may ignore the answer: logs its failure, and in a pool worker waits for the
         ack.
         """
@@ -85,7 +85,7 @@ class Publisher:
             batch.durability = self._durability
             for task in batch.tasks if headers else ():
                 task.headers.update(headers)
-        acks = [self._session._insist(session_pb2.ClientFrame(publish=[batch])) for batch in batches]
+        acks = [self._session._send_reliably(session_pb2.ClientFrame(publish=[batch])) for batch in batches]
         answer: Answer[PublishAck] = running_answer()
         answer._timeout_cause = self._session._proxy_cuts.watch()
 
@@ -110,7 +110,7 @@ def log_failure(answer: concurrent.futures.Future[PublishAck]) -> None:
         log.error("not all that was published is accepted: %s", error)
 
 
-def portions(tasks: Iterable[task_pb2.Task]) -> Iterator[session_pb2.Publish]:
+def split_batches(tasks: Iterable[task_pb2.Task]) -> Iterator[session_pb2.Publish]:
     """Splits tasks into batches of at most `BATCH_BYTES`. A larger task gets its own batch."""
     batch, size = session_pb2.Publish(), 0
     for each in tasks:
@@ -133,13 +133,13 @@ def assign_ids(batch: session_pb2.Publish) -> None:
 
 def combine(batches: Sequence[session_pb2.Publish], acks: Sequence[session_pb2.PublishAck]) -> PublishAck:
     """One ack for all batches, in which tasks with generated ids count as created."""
-    whole, offset = PublishAck(), 0
+    merged, offset = PublishAck(), 0
     for batch, ack in zip(batches, acks, strict=True):
-        whole.batch, whole.durability = ack.batch, ack.durability
+        merged.batch, merged.durability = ack.batch, ack.durability
         for each in ack.recipients:
-            whole.recipients.add(index=offset + each.index, count=each.count)
+            merged.recipients.add(index=offset + each.index, count=each.count)
         generated = set(range(len(batch.tasks))).difference(batch.check_duplicates)
-        whole.created.extend(offset + index for index in sorted(generated.union(ack.created)))
-        whole.duplicates.extend(offset + index for index in sorted(ack.duplicates))
+        merged.created.extend(offset + index for index in sorted(generated.union(ack.created)))
+        merged.duplicates.extend(offset + index for index in sorted(ack.duplicates))
         offset += len(batch.tasks)
-    return whole
+    return merged

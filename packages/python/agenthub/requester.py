@@ -26,8 +26,8 @@ from agenthub.v1 import broker_pb2, task_pb2
 # How long the result of an ended task may take to arrive, in seconds.
 GRACE_S = 30
 # How many requests that got a kept result are remembered.
-REMEMBERED = 10_000
-OVER = {
+MAX_REMEMBERED = 10_000
+FINAL_STATES = {
     broker_pb2.TASK_STATE_SUCCEEDED,
     broker_pb2.TASK_STATE_FAILED,
     broker_pb2.TASK_STATE_CANCELLED,
@@ -66,15 +66,15 @@ class Requester:
         self._pending: dict[Key, Pending] = {}
         self._poller = Poller()
         # Tasks whose result was polled. It may arrive a second time, by delivery.
-        self._kept: deque[Key] = deque(maxlen=REMEMBERED)
+        self._kept: deque[Key] = deque(maxlen=MAX_REMEMBERED)
         # Mailboxes that were reported as having no worker.
-        self._unserved: set[str] = set()
+        self._warned_mailboxes: set[str] = set()
 
     def start(self) -> None:
         """Starts the thread that detects lost results."""
-        threading.Thread(target=self._watch, daemon=True).start()
+        threading.Thread(target=self._detect_lost_results, daemon=True).start()
 
-    def ask(self, task: task_pb2.Task, request: Request) -> None:
+    def submit(self, task: task_pb2.Task, request: Request) -> None:
         """Publishes the task, unless another request waits for it already, and completes `request` with its result."""
         id_is_generated = not task.id
         task.id, task.requester = task.id or uuid.uuid4().hex, self._agent
@@ -174,13 +174,13 @@ class Requester:
         self._look_up(pending)
         return Polled.UNCHANGED if pending.progress.report is before else Polled.CHANGED
 
-    def _watch(self) -> None:
+    def _detect_lost_results(self) -> None:
         """Fails requests whose result is lost: a result is delivered only once, and an in-memory broker loses its tasks
         on a restart.
         """
         missed: set[Pending] = set()
         pause = GRACE_S / 6
-        while not self._session._over.wait(pause):
+        while not self._session._terminated.wait(pause):
             pause = GRACE_S
             before, missed = missed, set()
             for pending in list(self._pending.values()):
@@ -196,10 +196,10 @@ class Requester:
         if isinstance(found, grpc.StatusCode):
             return "is lost: ask again" if found == grpc.StatusCode.NOT_FOUND else ""
         mailbox, _ = pending.key
-        if found.waits_for == broker_pb2.WAIT_CAUSE_NO_WORKER and mailbox not in self._unserved:
-            self._unserved.add(mailbox)
+        if found.waits_for == broker_pb2.WAIT_CAUSE_NO_WORKER and mailbox not in self._warned_mailboxes:
+            self._warned_mailboxes.add(mailbox)
             log.warning("a request waits, because nobody works on %s", mailbox)
-        return "has ended, and its result was taken before: choose another id" if found.state in OVER else ""
+        return "has ended, and its result was taken before: choose another id" if found.state in FINAL_STATES else ""
 
     def _look_up(self, pending: Pending) -> broker_pb2.TaskView | grpc.StatusCode:
         """Passes on the task's progress and kept result. Returns the task, or why it could not be read."""

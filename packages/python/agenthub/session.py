@@ -23,19 +23,19 @@ from agenthub.abort import Aborted
 from agenthub.errors import HubError, refused, rpc_error
 from agenthub.futures import Answer, running_answer
 from agenthub.logs import log
-from agenthub.outbox import Unanswered
+from agenthub.outbox import Unacknowledged
 from agenthub.proxy_cuts import ProxyCutDetector
 from agenthub.settings import Settings
 from agenthub.shutdown import cancel_close_at_exit, close_at_exit
 from agenthub.v1 import admin_pb2_grpc, broker_pb2_grpc, session_pb2, task_pb2
 
-CHANNEL: list[tuple[str, int | str]] = [
+CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
     # Otherwise a new channel reuses the connection of another channel, even a dead one.
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.max_receive_message_length", -1),
 ]
 # Status codes that a retry can't fix.
-FINAL = {
+FATAL_CODES = {
     grpc.StatusCode.INVALID_ARGUMENT,
     grpc.StatusCode.PERMISSION_DENIED,
     grpc.StatusCode.UNAUTHENTICATED,
@@ -44,18 +44,18 @@ FINAL = {
 
 PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED.value[0]
 # How often to retry an attachment that a policy has denied, in milliseconds.
-BARRED_MS = 5000
+DENIED_RETRY_MS = 5000
 
 # The maximum size of a frame that combines several batches.
 FRAME_BYTES = 256 * 1024
 # How long a handler has to stop when it is aborted by `close`, in seconds.
-HEED_S = 5
+CLOSE_ABORT_GRACE_S = 5
 # How long a unary call may take, including the wait for a connection, and the pause between its tries, in seconds.
 CALL_S = 30
 CALL_PAUSE_S = 0.25
 
 
-def later(ms: float, call: Callable[..., None], *args: Any) -> threading.Timer:
+def start_timer(ms: float, call: Callable[..., None], *args: Any) -> threading.Timer:
     timer = threading.Timer(ms / 1000, call, args)
     # The timer must not keep the process alive.
     timer.daemon = True
@@ -74,47 +74,47 @@ class Session:
         self._addresses = itertools.cycle(random.sample(settings.addresses, len(settings.addresses)))
         self._channel = self._dial(settings.addresses[0], None)
         # Why the last connection has ended.
-        self._trouble = ""
+        self._last_error = ""
         self._proxy_cuts = ProxyCutDetector()
         # The redirect address from a draining broker, and the deadline for disconnecting from that broker.
-        self._next, self._leave_at = "", math.inf
+        self._redirect, self._drain_deadline = "", math.inf
         self._lock = threading.Condition()
         self._numbers = itertools.count(1)
-        self._out: queue.SimpleQueue[session_pb2.ClientFrame | None] = queue.SimpleQueue()
+        self._outgoing: queue.SimpleQueue[session_pb2.ClientFrame | None] = queue.SimpleQueue()
         self._id = ""
         self._incarnation = 0
         self._heartbeat_s = 3.0
-        self._heard = time.monotonic()
+        self._last_frame_at = time.monotonic()
         self._limits = session_pb2.Limits()
         self._welcomed = False
-        self._over = threading.Event()
+        self._terminated = threading.Event()
         self._error: Exception | None = None
         self._closed: Answer[None] = running_answer()
         self._attachments: dict[int, session_pb2.Attach] = {}
         # For each attachment that was accepted once: why it is denied now, or ''.
-        self._barred: dict[int, str] = {}
+        self._denied: dict[int, str] = {}
         self._closing = False
         # The held leases, each with the event that is set when it is lost.
         self._held: dict[bytes, Aborted] = {}
         # Unacknowledged batches and cancel calls, by number.
-        self._batches: dict[int, Unanswered] = {}
+        self._batches: dict[int, Unacknowledged] = {}
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     def _open(self) -> None:
         """Starts to connect in the background."""
         self._thread.start()
-        threading.Thread(target=self._beat, daemon=True).start()
+        threading.Thread(target=self._send_heartbeats, daemon=True).start()
         # Otherwise a program that publishes and exits would lose its unacknowledged tasks.
         close_at_exit(self.close)
 
     def _wait_connected(self, timeout_s: float) -> None:
         """Returns when a broker has welcomed the session. Raises HubError if none does in time, or one refuses it."""
         with self._lock:
-            self._lock.wait_for(lambda: self._welcomed or self._over.is_set(), timeout_s)
-            if self._over.is_set():
+            self._lock.wait_for(lambda: self._welcomed or self._terminated.is_set(), timeout_s)
+            if self._terminated.is_set():
                 raise self._error or RuntimeError("the session is over")
             if not self._welcomed:
-                addresses, why = ", ".join(self._settings.addresses), self._trouble or "no answer in time"
+                addresses, why = ", ".join(self._settings.addresses), self._last_error or "no answer in time"
                 raise HubError(f"no broker at {addresses}: {why}", grpc.StatusCode.UNAVAILABLE)
 
     def _call(self, method: Callable[[], Callable[..., Any]], request: object) -> Any:
@@ -132,12 +132,12 @@ class Session:
             transient = failure.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
             if not transient or time.monotonic() > deadline:
                 raise failure
-            self._over.wait(CALL_PAUSE_S)
+            self._terminated.wait(CALL_PAUSE_S)
 
     def cancel(self, mailbox: str, task_id: str) -> Answer[str]:
         """Cancels a task or a schedule. The answer is `cancelled`, `too_late` or `not_found`."""
         call = session_pb2.CancelCall(mailbox=mailbox, task_id=task_id, reason=f"cancelled by {self._client}")
-        return self._insist(session_pb2.ClientFrame(cancel=[call]))
+        return self._send_reliably(session_pb2.ClientFrame(cancel=[call]))
 
     def wait(self) -> None:
         """Blocks until the session is closed or Ctrl-C is pressed. Raises the error that has ended the session, if any."""
@@ -172,22 +172,22 @@ class Session:
             threading.Thread(target=self.close, args=[grace_s]).start()
             return
         with self._lock:
-            for seconds in grace_s, HEED_S:
-                self._lock.wait_for(lambda: self._over.is_set() or not (self._held or self._batches), seconds)
+            for seconds in grace_s, CLOSE_ABORT_GRACE_S:
+                self._lock.wait_for(lambda: self._terminated.is_set() or not (self._held or self._batches), seconds)
                 for aborted in list(self._held.values()):
                     aborted.set()
-            self._over.set()
-            self._say(goodbye=True)
-            self._out.put(None)
+            self._terminated.set()
+            self._send_frame(goodbye=True)
+            self._outgoing.put(None)
         self._thread.join(5)
         self._channel.close()
 
     def _dial(self, address: str, credentials: grpc.ChannelCredentials | None) -> grpc.Channel:
         if not credentials:
-            return grpc.insecure_channel(address, CHANNEL)
+            return grpc.insecure_channel(address, CHANNEL_OPTIONS)
         name = self._settings.server_name
         override = [("grpc.ssl_target_name_override", name)] if name else []
-        return grpc.secure_channel(address, credentials, [*CHANNEL, *override])
+        return grpc.secure_channel(address, credentials, [*CHANNEL_OPTIONS, *override])
 
     def _stop_workers(self) -> None:
         """Hook that is called before the session closes. Must not block."""
@@ -203,18 +203,18 @@ class Session:
         if os.getpid() != self._process:
             raise RuntimeError("this process is a fork of the one that made the Hub: make a Hub after the fork")
 
-    def _say(self, **fields: Any) -> None:
-        self._out.put(session_pb2.ClientFrame(**fields))
+    def _send_frame(self, **fields: Any) -> None:
+        self._outgoing.put(session_pb2.ClientFrame(**fields))
 
     def _detach(self, attachment: int) -> None:
         if self._attachments.pop(attachment, None):
-            self._say(detach=[session_pb2.Detach(attachment=attachment)])
+            self._send_frame(detach=[session_pb2.Detach(attachment=attachment)])
 
     def _extend(self, lease: bytes, seconds: float) -> None:
         """Restarts the time limit of a task that has one. 0 stands for the task's own limit."""
-        self._say(extend=[session_pb2.Extend(lease=lease, run_ms=int(seconds * 1000))])
+        self._send_frame(extend=[session_pb2.Extend(lease=lease, run_ms=int(seconds * 1000))])
 
-    def _insist(self, frame: session_pb2.ClientFrame) -> Answer[Any]:
+    def _send_reliably(self, frame: session_pb2.ClientFrame) -> Answer[Any]:
         """Sends a batch or a cancel call, and resends it on each new connection until it is acknowledged.
 
         The future has the ack, or raises the refusal.
@@ -229,14 +229,14 @@ class Session:
                 settle.batch = number
             for call in frame.cancel:
                 call.call = number
-            if self._over.is_set():
+            if self._terminated.is_set():
                 future.set_exception(self._error or RuntimeError("the session is over"))
             else:
-                self._batches[number] = Unanswered(frame, future)
-                self._repeat(number)
+                self._batches[number] = Unacknowledged(frame, future)
+                self._transmit(number)
         return future
 
-    def _counts(self, lease: bytes) -> bool:
+    def _uses_attempt(self, lease: bytes) -> bool:
         """Whether a failure uses an attempt. Tasks that were aborted, or fail during shutdown, are requeued instead."""
         aborted = self._held.get(lease)
         return aborted is not None and not aborted.is_set() and not self._closing
@@ -244,9 +244,9 @@ class Session:
     def _settle(self, settlement: session_pb2.Settlement) -> None:
         with self._lock:
             lease = settlement.lease
-            is_final = settlement.HasField("completed") or self._counts(lease)
+            is_final = settlement.HasField("completed") or self._uses_attempt(lease)
             if is_final:
-                self._insist(session_pb2.ClientFrame(settle=[session_pb2.Settle(settlements=[settlement])]))
+                self._send_reliably(session_pb2.ClientFrame(settle=[session_pb2.Settle(settlements=[settlement])]))
             if not is_final or lease not in self._held:
                 self._release(lease)
             self._held.pop(lease, None)
@@ -260,33 +260,35 @@ class Session:
         with self._lock:
             self._held.pop(lease, None)
             released = session_pb2.Settlement(lease=lease, released=session_pb2.Released())
-            self._say(settle=[session_pb2.Settle(batch=next(self._numbers), settlements=[released])])
+            self._send_frame(settle=[session_pb2.Settle(batch=next(self._numbers), settlements=[released])])
             self._lock.notify_all()
 
-    def _repeat(self, number: int) -> None:
+    def _transmit(self, number: int) -> None:
         with self._lock:
             # The broker's limits are unknown until the welcome.
             if not self._welcomed or number not in self._batches:
                 return
-            unanswered = self._batches[number]
-            size, most = unanswered.frame.ByteSize(), self._limits.frame_bytes
-            if size <= most:
-                self._out.put(unanswered.next_try())
+            unacknowledged = self._batches[number]
+            size, limit = unacknowledged.frame.ByteSize(), self._limits.frame_bytes
+            if size <= limit:
+                self._outgoing.put(unacknowledged.next_try())
             else:
                 # The broker would end the connection, and the next one as well.
                 del self._batches[number]
-                unanswered.answer.set_exception(ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {most}"))
+                unacknowledged.answer.set_exception(
+                    ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {limit}")
+                )
 
     def _run(self) -> None:
         try:
-            self._talk()
+            self._run_connections()
         except Exception as error:
             # For example, no thread could be started for a handler. A session that has stopped reading must not keep
             # its tasks.
             log.exception("the session has ended")
             self._error = error
         with self._lock:
-            self._over.set()
+            self._terminated.set()
             self._ended(self._error or RuntimeError("the session is over"))
         if self._error:
             self._closed.set_exception(self._error)
@@ -295,31 +297,31 @@ class Session:
 
     def _ended(self, error: Exception) -> None:
         self._abort(list(self._held))
-        for unanswered in self._batches.values():
-            unanswered.answer.set_exception(error)
+        for unacknowledged in self._batches.values():
+            unacknowledged.answer.set_exception(error)
         self._lock.notify_all()
 
-    def _talk(self) -> None:
+    def _run_connections(self) -> None:
         pause = 0.1
         while stream := self._connect():
             try:
                 for frame in stream:
-                    pause, self._trouble = 0.1, ""
-                    self._heard = time.monotonic()
+                    pause, self._last_error = 0.1, ""
+                    self._last_frame_at = time.monotonic()
                     with self._lock:
-                        self._hear(frame)
+                        self._handle_frame(frame)
                 self._proxy_cuts.disconnected("")
             except grpc.RpcError as error:
-                if self._over.is_set():
+                if self._terminated.is_set():
                     return
-                is_draining = self._leave_at < math.inf
+                is_draining = self._drain_deadline < math.inf
                 was_reset = self._proxy_cuts.disconnected("" if is_draining else error.details() or "")
                 # Log each error once, because an outage may last for hours.
-                if self._trouble != (trouble := f"{error.code().name}: {error.details()}"):
-                    self._trouble = trouble
+                if self._last_error != (message := f"{error.code().name}: {error.details()}"):
+                    self._last_error = message
                     # After a reset, the next attempt shows whether the proxy or the broker is at fault.
                     level = logging.DEBUG if was_reset else logging.WARNING
-                    log.log(level, "the connection to %s has ended: %s", self._at, trouble)
+                    log.log(level, "the connection to %s has ended: %s", self._address, message)
                 failure = rpc_error(error)
                 expired = self._welcomed and error.code() == grpc.StatusCode.UNAUTHENTICATED
                 # A proxy without a backend may answer with HTTP 404, which is not a refusal by a broker.
@@ -327,17 +329,17 @@ class Session:
                 if error.code() == grpc.StatusCode.ABORTED or failure.field == "hello.session_id":
                     # Another client has taken over the session id, so begin a new session.
                     self._id = ""
-                elif error.code() in FINAL and not expired and not proxied:
+                elif error.code() in FATAL_CODES and not expired and not proxied:
                     self._error = failure
                     return
             finally:
                 # Ends the gRPC thread that waits for outgoing frames.
-                self._out.put(None)
-            self._over.wait(pause * random.uniform(0.5, 1))
+                self._outgoing.put(None)
+            self._terminated.wait(pause * random.uniform(0.5, 1))
             pause = min(2 * pause, 5)
 
     def _current_credentials(self) -> tuple[str, grpc.ChannelCredentials | None]:
-        while not self._over.is_set():
+        while not self._terminated.is_set():
             try:
                 return self._settings.token().strip(), self._settings.credentials()
             except Exception:
@@ -345,19 +347,19 @@ class Session:
                     raise
                 # A file may be in the middle of a rotation, which must not end the session.
                 log.warning("the token or the certificates can't be read now", exc_info=True)
-                self._over.wait(1)
+                self._terminated.wait(1)
         return "", None
 
     def _connect(self) -> Iterable[session_pb2.ServerFrame] | None:
         """Opens a stream and sends the hello with the session's state. Returns None if the session has ended."""
         token, credentials = self._current_credentials()
         with self._lock:
-            if self._over.is_set():
+            if self._terminated.is_set():
                 return None
-            self._out = queue.SimpleQueue()
+            self._outgoing = queue.SimpleQueue()
             self._incarnation += 1
             self._welcomed = False
-            self._heard = time.monotonic()
+            self._last_frame_at = time.monotonic()
             hello = session_pb2.Hello(
                 session_id=self._id,
                 incarnation=self._incarnation,
@@ -365,60 +367,60 @@ class Session:
                 in_flight=self._leases() if self._id else [],
                 attachments_complete=True,
             )
-            self._say(hello=hello, attach=self._attachments.values())
+            self._send_frame(hello=hello, attach=self._attachments.values())
             self._channel.close()
-            self._at = self._next or next(self._addresses)
-            self._channel = self._dial(self._at, credentials)
+            self._address = self._redirect or next(self._addresses)
+            self._channel = self._dial(self._address, credentials)
             # A redirect is tried once; after that the configured addresses apply again.
-            self._next, self._leave_at = "", math.inf
+            self._redirect, self._drain_deadline = "", math.inf
             self._broker = broker_pb2_grpc.BrokerStub(self._channel)
             self._admin = admin_pb2_grpc.AdminStub(self._channel)
             metadata = {"authorization": token and f"Bearer {token}", "agenthub-namespace": self._settings.namespace}
             self._metadata = [(name, value) for name, value in metadata.items() if value]
             stream: Iterable[session_pb2.ServerFrame]
-            stream = self._broker.Connect(self._frames(self._out), metadata=self._metadata)
+            stream = self._broker.Connect(self._frames(self._outgoing), metadata=self._metadata)
             return stream
 
     def _frames(self, out: "queue.SimpleQueue[session_pb2.ClientFrame | None]") -> Iterator[session_pb2.ClientFrame]:
         """Yields the outgoing frames of a connection. Queued batches are merged, because each gRPC message is
         expensive.
         """
-        whole, size = session_pb2.ClientFrame(), 0
+        merged, size = session_pb2.ClientFrame(), 0
         while frame := out.get():
-            most = min(FRAME_BYTES, self._limits.frame_bytes) // 2
+            limit = min(FRAME_BYTES, self._limits.frame_bytes) // 2
             frame_size = frame.ByteSize()
-            joins = (frame.publish or frame.settle) and frame_size < most
-            if joins:
-                whole.MergeFrom(frame)
+            is_mergeable = (frame.publish or frame.settle) and frame_size < limit
+            if is_mergeable:
+                merged.MergeFrom(frame)
                 size += frame_size
-            if size and (not joins or size >= most or out.empty()):
+            if size and (not is_mergeable or size >= limit or out.empty()):
                 self._proxy_cuts.sent(size)
-                yield whole
-                whole, size = session_pb2.ClientFrame(), 0
-            if not joins:
+                yield merged
+                merged, size = session_pb2.ClientFrame(), 0
+            if not is_mergeable:
                 self._proxy_cuts.sent(frame_size)
                 yield frame
 
-    def _beat(self) -> None:
+    def _send_heartbeats(self) -> None:
         """Sends heartbeats, which renew all leases. The hash is the XOR of the first four 32-bit words of each lease."""
-        while not self._over.wait(self._heartbeat_s):
+        while not self._terminated.wait(self._heartbeat_s):
             with self._lock:
                 now = time.monotonic()
-                leaves = now > self._leave_at or (self._leave_at < math.inf and not self._held)
-                if leaves or now - self._heard > 3 * self._heartbeat_s:
+                must_leave = now > self._drain_deadline or (self._drain_deadline < math.inf and not self._held)
+                if must_leave or now - self._last_frame_at > 3 * self._heartbeat_s:
                     self._channel.close()
                 combined = 0
                 for lease in self._held:
                     for word in struct.unpack("<4I", lease[:16]):
                         combined ^= word
-                self._say(heartbeat=session_pb2.Heartbeat(in_flight=len(self._held), hash=combined))
+                self._send_frame(heartbeat=session_pb2.Heartbeat(in_flight=len(self._held), hash=combined))
 
     def _leases(self) -> list[bytes]:
         """The held leases, and those whose settlement is not yet acknowledged."""
         settles = [settle for each in self._batches.values() for settle in each.frame.settle]
         return [*self._held, *(settle.settlements[0].lease for settle in settles)]
 
-    def _hear(self, frame: session_pb2.ServerFrame) -> None:
+    def _handle_frame(self, frame: session_pb2.ServerFrame) -> None:
         if frame.HasField("welcome"):
             self._welcomed = True
             self._proxy_cuts.connected(frame.welcome.broker, resumed=frame.welcome.resumed)
@@ -428,7 +430,7 @@ class Session:
             if not frame.welcome.resumed:
                 self._abort(list(self._held))
             for number in list(self._batches):
-                self._repeat(number)
+                self._transmit(number)
             self._lock.notify_all()
         for attached in frame.attached:
             attach = self._attachments.get(attached.attachment)
@@ -440,7 +442,7 @@ class Session:
             self._acknowledged(settled)
         for answer in frame.cancel:
             if answer.refusal.retry_after_ms:
-                later(answer.refusal.retry_after_ms, self._repeat, answer.call)
+                start_timer(answer.refusal.retry_after_ms, self._transmit, answer.call)
             elif answer.call in self._batches:
                 future = self._batches.pop(answer.call).answer
                 if answer.outcome:
@@ -460,47 +462,49 @@ class Session:
                 self._release(delivery.lease)
         if frame.go_away.draining:
             # If the draining broker names no other broker, there may be none, so finish running tasks first.
-            patience_s = 0 if frame.go_away.address else 0.8 * frame.go_away.deadline_ms / 1000
-            self._next, self._leave_at = frame.go_away.address, time.monotonic() + patience_s
+            wait_s = 0 if frame.go_away.address else 0.8 * frame.go_away.deadline_ms / 1000
+            self._redirect, self._drain_deadline = frame.go_away.address, time.monotonic() + wait_s
         if frame.list_in_flight:
-            self._say(in_flight=session_pb2.InFlight(leases=self._leases()))
+            self._send_frame(in_flight=session_pb2.InFlight(leases=self._leases()))
 
     def _attached(self, attach: session_pb2.Attach, refusal: session_pb2.Refusal) -> None:
         number, mailbox, wait_ms = attach.attachment, attach.mailbox, refusal.retry_after_ms
         if not refusal.code:
-            self._barred[number] = ""
+            self._denied[number] = ""
             return
-        if number in self._barred and refusal.code == PERMISSION_DENIED and not mailbox.startswith("reply:"):
+        if number in self._denied and refusal.code == PERMISSION_DENIED and not mailbox.startswith("reply:"):
             # A policy has changed, and may change again.
-            wait_ms = BARRED_MS
-        if self._barred.get(number) != refusal.message:
+            wait_ms = DENIED_RETRY_MS
+        if self._denied.get(number) != refusal.message:
             log.error("%s was refused: %s", mailbox, refusal.message)
         if not wait_ms:
             # End the session. A worker without a mailbox, or a requester without results, must not appear healthy.
             raise refused([refusal], f"{mailbox} was refused: ")
-        if number in self._barred:
-            self._barred[number] = refusal.message
-        later(wait_ms, self._attach_again, attach, self._incarnation)
+        if number in self._denied:
+            self._denied[number] = refusal.message
+        start_timer(wait_ms, self._attach_again, attach, self._incarnation)
 
     def _attach_again(self, attach: session_pb2.Attach, incarnation: int) -> None:
         with self._lock:
             # A newer connection has already sent the attachment in its hello.
             if incarnation == self._incarnation and self._attachments.get(attach.attachment) is attach:
-                self._say(attach=[attach])
+                self._send_frame(attach=[attach])
 
     def _acknowledged(self, ack: session_pb2.PublishAck | session_pb2.SettleAck) -> None:
-        if not (unanswered := self._batches.get(ack.batch)):
+        if not (unacknowledged := self._batches.get(ack.batch)):
             return
         if retry_ms := max((refusal.retry_after_ms for refusal in ack.refused), default=0):
             if isinstance(ack, session_pb2.PublishAck):
-                unanswered.refused_for_now(ack)
-            later(retry_ms, self._repeat, ack.batch)
+                unacknowledged.refused_temporarily(ack)
+            start_timer(retry_ms, self._transmit, ack.batch)
             return
         del self._batches[ack.batch]
         if ack.refused:
-            unanswered.answer.set_exception(refused(ack.refused))
+            unacknowledged.answer.set_exception(refused(ack.refused))
         else:
-            unanswered.answer.set_result(unanswered.accepted(ack) if isinstance(ack, session_pb2.PublishAck) else ack)
+            unacknowledged.answer.set_result(
+                unacknowledged.accepted(ack) if isinstance(ack, session_pb2.PublishAck) else ack
+            )
         self._lock.notify_all()
 
     def _abort(self, leases: Iterable[bytes]) -> None:

@@ -9,12 +9,12 @@ import grpc
 
 from agenthub.logs import log
 from agenthub.messages import Message
-from agenthub.session import FINAL, Session
+from agenthub.session import FATAL_CODES, Session
 from agenthub.v1 import broker_pb2
 
 # The polling interval, and the interval while a policy denies watching, in seconds.
 PAUSE_S = 0.25
-BARRED_S = 5
+DENIED_RETRY_S = 5
 
 
 class Watch:
@@ -26,11 +26,11 @@ class Watch:
         self._events: deque[Message] = deque()
         self._pause = 0.0
         # The error message of the last poll.
-        self._trouble: str | None = None
+        self._last_error: str | None = None
 
     def begin(self) -> None:
         """Blocks until the watch has its start position, so that no later event is missed."""
-        while not self._request.after and not self._look():
+        while not self._request.after and not self._poll():
             pass
 
     def __iter__(self) -> Self:
@@ -38,7 +38,7 @@ class Watch:
 
     def __next__(self) -> Message:
         while not self._events:
-            if self._look():
+            if self._poll():
                 raise StopIteration
         return self._events.popleft()
 
@@ -47,14 +47,14 @@ class Watch:
 
     async def __anext__(self) -> Message:
         while not self._events:
-            if await asyncio.to_thread(self._look):
+            if await asyncio.to_thread(self._poll):
                 raise StopAsyncIteration
         return self._events.popleft()
 
-    def _look(self) -> bool:
+    def _poll(self) -> bool:
         """Polls after a pause. Returns whether the session has ended, and raises the error that ended it, if any."""
         session, mailbox = self._session, self._request.mailbox
-        if session._over.wait(self._pause):
+        if session._terminated.wait(self._pause):
             if session._error:
                 raise session._error
             return True
@@ -66,15 +66,15 @@ class Watch:
         except ValueError:  # The connection has just ended.
             return False
         except grpc.RpcError as error:
-            if error.code() in FINAL:
+            if error.code() in FATAL_CODES:
                 if not self._request.after:
                     raise
-                self._pause = BARRED_S
-            if error.details() != self._trouble:
+                self._pause = DENIED_RETRY_S
+            if error.details() != self._last_error:
                 log.warning("%s can't be watched now: %s", mailbox, error.details())
-            self._trouble = error.details()
+            self._last_error = error.details()
             return False
-        self._trouble = None
+        self._last_error = None
         self._request.after = found.next
         self._events.extend(map(Message, found.events))
         if found.incomplete:

@@ -13,7 +13,7 @@ from agenthub.futures import Answer, running_answer
 from agenthub.handling import Handler, Job, Threads
 from agenthub.logs import log
 from agenthub.messages import Message
-from agenthub.session import HEED_S, Session, later
+from agenthub.session import CLOSE_ABORT_GRACE_S, Session, start_timer
 from agenthub.tracing import Span, Traces
 from agenthub.v1 import session_pb2
 from agenthub.values import encode
@@ -86,7 +86,7 @@ class Worker:
             self._lock.wait_for(lambda: not self._running, grace_s)
             for attempt in list(self._running):
                 attempt.aborted.set()
-            self._lock.wait_for(lambda: not self._running, HEED_S)
+            self._lock.wait_for(lambda: not self._running, CLOSE_ABORT_GRACE_S)
             for attempt in list(self._running):
                 session._release(attempt.delivery.lease)
         self._closed.set_result(None)
@@ -124,7 +124,7 @@ class Worker:
                 del self._waiting[attempt]
                 self._session._release(attempt.delivery.lease)
             elif attempt in self._running and not self._session._closing:
-                attempt.timer = later(ABORT_GRACE_S * 1000, self._free_slot, attempt)
+                attempt.timer = start_timer(ABORT_GRACE_S * 1000, self._free_slot, attempt)
 
     def _free_slot(self, attempt: Attempt) -> None:
         with self._lock:
@@ -163,15 +163,15 @@ class Worker:
         except TypeError as error:
             raise PermanentError(str(error)) from None
         size = len(payload) + len(content_type) + sum(len(name) + len(value) for name, value in headers.items())
-        if size > (most := self._session._limits.task_bytes):
-            raise PermanentError(f"a result of {size} bytes: limits.taskBytes is {most}; answer with a reference")
+        if size > (limit := self._session._limits.task_bytes):
+            raise PermanentError(f"a result of {size} bytes: limits.taskBytes is {limit}; answer with a reference")
         return session_pb2.Completed(payload=payload, content_type=content_type, headers=headers)
 
     def _failed(self, delivery: session_pb2.Delivery, message: Message, error: BaseException) -> session_pb2.Settlement:
         settlement = session_pb2.Settlement(lease=delivery.lease)
         verdict = classify(error, message.unreadable)
         if not verdict.retry_later_ms:
-            if self._session._counts(delivery.lease):
+            if self._session._uses_attempt(delivery.lease):
                 log.warning("a task for %s has failed in attempt %d", message.to, delivery.attempt, exc_info=error)
             settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)
             settlement.failed.retryable = not verdict.permanent

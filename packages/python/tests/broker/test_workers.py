@@ -96,13 +96,13 @@ def test_an_aborted_handler_that_hangs_loses_its_slot_after_the_grace_time(hub, 
 
 @pytest.mark.usefixtures("long_grace")
 def test_aborted_leases_are_released_when_the_handler_returns_or_at_once_if_it_has_not_started(hub, mailbox):
-    released, say = [], hub._say
+    released, say = [], hub._send_frame
 
     def record(**fields):
         released.extend(each.settlements[0].WhichOneof("verdict") for each in fields.get("settle", ()))
         say(**fields)
 
-    hub._say = record
+    hub._send_frame = record
     handler = Blocking()
     hub.work(mailbox, handler, concurrency=1)
     first = hub.request(mailbox, "block")

@@ -1,13 +1,13 @@
 import grpc
 
 from agenthub import Answer, task
-from agenthub.outbox import Unanswered
+from agenthub.outbox import Unacknowledged
 from agenthub.v1.session_pb2 import ClientFrame, PublishAck
 
 
 def unanswered():
     publish = {"batch": 1, "tasks": [task("to", id=name) for name in "abcd"], "check_duplicates": [0, 1, 2, 3]}
-    return Unanswered(ClientFrame(publish=[publish]), Answer())
+    return Unacknowledged(ClientFrame(publish=[publish]), Answer())
 
 
 def checked(frame):
@@ -26,7 +26,7 @@ def test_a_retry_keeps_earlier_answers_and_checks_only_tasks_that_were_certainly
     batch.next_try()
     codes = {2: grpc.StatusCode.RESOURCE_EXHAUSTED, 3: grpc.StatusCode.UNAVAILABLE}
     refused = [{"index": index, "code": code.value[0]} for index, code in codes.items()]
-    batch.refused_for_now(PublishAck(created=[0], duplicates=[1], refused=refused))
+    batch.refused_temporarily(PublishAck(created=[0], duplicates=[1], refused=refused))
     assert checked(batch.next_try()) == [2]
     ack = batch.accepted(PublishAck(created=[2]))
     assert [ack.is_duplicate(index) for index in range(4)] == [False, True, False, None]
