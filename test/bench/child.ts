@@ -70,7 +70,7 @@ export class Child<Interface extends Calls<Interface>> {
   async end(): Promise<void> {
     if (this.process.exitCode !== null || this.process.signalCode !== null) return;
     const ended = new Promise<void>((resolve) => this.process.once('exit', () => resolve()));
-    this.process.disconnect();
+    if (this.process.connected) this.process.disconnect();
     await ended;
   }
 }

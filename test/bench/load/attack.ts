@@ -1,8 +1,9 @@
 import { constants, setPriority } from 'node:os';
+import { setImmediate } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { pathOf } from '../../../src/wire/native/service.ts';
-import { flood, floods, hoard } from '../../support/floods.ts';
+import { floods, hoard } from '../../support/floods.ts';
 import { frame, Frame, grpcMessage, PREFACE, RawConnection } from '../../support/http2.ts';
 
 /** Number of connections that attack at the same time. */
@@ -15,7 +16,7 @@ type Attack = (connection: RawConnection) => Promise<void>;
 const flooding = Object.fromEntries(
   Object.entries(floods).map(([name, make]): [string, Attack] => [
     name,
-    (connection) => flood(connection, make),
+    repeated((connection, round) => connection.write(make(round))),
   ]),
 ) as Record<keyof typeof floods, Attack>;
 
@@ -28,12 +29,11 @@ const ATTACKS = {
     await connection.closed;
   },
   hoard: (connection) => hoard(connection, 40),
-  bombs: async (connection) => {
-    for (let stream = 1; !connection.isClosed; stream += 2) {
-      await connection.call(stream, pathOf(Broker.method.publish), [['grpc-encoding', 'gzip']]);
-      await connection.write(frame(Frame.data, 1, stream, BOMB));
-    }
-  },
+  bombs: repeated(async (connection, round) => {
+    const stream = 2 * round + 1;
+    await connection.call(stream, pathOf(Broker.method.publish), [['grpc-encoding', 'gzip']]);
+    await connection.write(frame(Frame.data, 1, stream, BOMB));
+  }),
 } satisfies Readonly<Record<string, Attack>>;
 
 /** The names of the attacks. */
@@ -51,4 +51,15 @@ export function attackLoad({ port, name }: { readonly port: number; readonly nam
     }
   };
   for (let one = 0; one < AT_A_TIME; one++) void again();
+}
+
+/** An attack that sends round after round until the connection closes. */
+function repeated(send: (connection: RawConnection, round: number) => Promise<void>): Attack {
+  return async (connection) => {
+    for (let round = 0; !connection.isClosed; round++) {
+      await send(connection, round);
+      // A write to a destroyed socket resolves at once, so without this the `close` event would never be handled.
+      await setImmediate();
+    }
+  };
 }

@@ -56,7 +56,9 @@ export async function attacks(rig: Rig): Promise<Report> {
         return rig.load(async (attacker) => {
           await attacker.ask('attackLoad', { port, name });
           const attacked = await ping(1e9, 0);
-          return { alone, attacked, grownBytes: (await resident()) - before };
+          const grownBytes = (await resident()) - before;
+          attacker.kill();
+          return { alone, attacked, grownBytes };
         });
       }),
     );
