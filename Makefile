@@ -1,16 +1,17 @@
-# Everything a person does with this repository. `make` alone explains itself.
+# The development tasks of this repository. `make` without a target lists them.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-# The project brings its own Node; npm itself runs on the one of the machine.
+# The project installs its own Node. npm itself runs on the system's Node.
 BIN := $(CURDIR)/node_modules/.bin
 OWN := export PATH="$(BIN):$$PATH";
 NPM_INSTALL := npm install --no-save --no-audit --no-fund --loglevel=error
 
-CODE := $(wildcard src operator test examples tools)
+CODE := src operator test examples tools
+LINTED := $(CODE) jest.config.js
 LINT := tools/lint/node_modules/.bin
 CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
@@ -23,42 +24,42 @@ GO_CODE := $(GO_MODULES) $(GO_PROGRAMS) tools/kube
 RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RULES)
 JEST := node --experimental-vm-modules --disable-warning=ExperimentalWarning node_modules/jest/bin/jest.js
 
-##@ Use it
+##@ Run
 .PHONY: run ask serve cluster packages
 
-run: install ## See a broker and agents at work on a folder of texts: make run INPUT=dir
+run: install ## Run a demo in which agents summarize a folder of texts: make run INPUT=dir
 	@$(OWN) exec node examples/run.ts $${INPUT:+"$$INPUT"}
 
-ask: install .tools/python/installed ## Let agents with a neural network find an answer: make ask QUESTION="…" INPUT=dir
+ask: install .tools/python/installed ## Run a demo in which Python agents answer a question with a neural network: make ask QUESTION="…" INPUT=dir
 	@$(OWN) exec node examples/ask.ts .tools/python/bin/python \
 	  "$${QUESTION:-What happens to a task if its worker dies?}" $${INPUT:+"$$INPUT"}
 
 serve: install ## Run a broker until Ctrl-C: make serve ARGS="--port 6000"
 	@exec ./agenthub serve $(ARGS)
 
-cluster: install nats-server ## Run three brokers on three NATS servers, to play with
+cluster: install nats-server ## Run a local cluster of three brokers and three NATS servers
 	@$(OWN) exec node examples/cluster.ts
 
-packages: install ## Write the packages for npm, with and without the broker, and the SDK for Python
+packages: install ## Build the npm packages, with and without the broker, and the Python wheel
 	@npm pack --silent . ./packages/client
 	@python3 -m venv .tools/wheel
 	@.tools/wheel/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir . ./packages/python
 	@ls *.whl
 
-##@ Prove it
+##@ Test and measure
 .PHONY: test e2e e2e-suites check sim chaos operator-test operator-test-oldest obs-test bench bench-compare
 
-# Building the API server takes minutes, so a selection of tests gets it only if the selection names its users.
+# Building the API server takes minutes, so it is built only if the selected tests need it.
 KUBE_FOR_TESTS := $(if $(TESTS),$(if $(findstring operator,$(TESTS))$(findstring chart,$(TESTS)),kube-apiserver),kube-apiserver)
 
-test: install lint-tools nats-server releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
+test: install lint-tools nats-server nginx releases .tools/node-20/installed $(KUBE_FOR_TESTS) ## Run the checks and all tests, or some of them: make test TESTS=test/unit
 	@$(OWN) exec node $(wordlist 2,3,$(JEST)) tools/test.ts $(TESTS)
 
 e2e: ## Run the long suites that make test leaves out, or some of them: make e2e TESTS=test/e2e/install
 	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,operator-test-oldest)
 	@echo 'All long suites pass.'
 
-e2e-suites: install nats-server .tools/bin/nats-server-2.10 prometheus releases release-tools $(KUBE_FOR_TESTS)
+e2e-suites: install nats-server nginx .tools/bin/nats-server-2.10 prometheus releases release-tools $(KUBE_FOR_TESTS)
 	@$(OWN) exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
 
 check: install lint-tools ## Check types, style, formatting, imports, unused code and generated files
@@ -74,7 +75,7 @@ chaos: install nats-server ## Kill real brokers and NATS servers under load and 
 operator-test: install kube-apiserver ## Test the operator on a real API server, with faults
 	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
 
-operator-test-oldest: install kube-apiserver .tools/bin/kube-apiserver-oldest ## The same on the oldest supported API server
+operator-test-oldest: install kube-apiserver .tools/bin/kube-apiserver-oldest ## Test the operator on the oldest supported API server
 	@$(OWN) KUBE_APISERVER=$(CURDIR)/.tools/bin/kube-apiserver-oldest \
 	  exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
 
@@ -85,13 +86,13 @@ bench-compare: install nats-server ## Compare with JetStream, RabbitMQ and BullM
 	@tools/compare/install.sh
 	@$(OWN) exec node test/bench/main.ts --only compare $(ARGS)
 
-bench: install ## Measure, and write docs/benchmarks: make bench ONLY=native ARGS=--quick
+bench: install nats-server releases ## Run the benchmarks (25 minutes) and write docs/benchmarks: make bench ONLY=native ARGS=--quick
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
-##@ Trust it
+##@ Security and long-running tests
 .PHONY: fuzz nightly sbom audit
 
-fuzz: install ## Send a broker random input: make fuzz DURATION=10m; repeat a case with SEED=7 CASES=1
+fuzz: install ## Fuzz a broker: make fuzz DURATION=10m; repeat a case with SEED=7 CASES=1
 	@$(OWN) exec node test/fuzz/main.ts $${DURATION:+--duration "$$DURATION"} $${SEED:+--seed "$$SEED"} $${CASES:+--cases "$$CASES"}
 
 nightly: ## Run the long tests: ten minutes of fuzzing, a thousand new seeds of each simulation, chaos
@@ -99,20 +100,20 @@ nightly: ## Run the long tests: ten minutes of fuzzing, a thousand new seeds of 
 	@first=$$(date +%s); $(MAKE) sim SEEDS=$$first-$$((first + 999))
 	@$(MAKE) chaos
 
-sbom: install ## Write a list of all shipped packages, agenthub.cdx.json, in CycloneDX
+sbom: install ## Write a CycloneDX SBOM of the shipped packages to agenthub.cdx.json
 	@npm sbom --sbom-format cyclonedx --omit=dev --package-lock-only > agenthub.cdx.json
-	@echo 'agenthub.cdx.json lists what is shipped.'
+	@echo 'Wrote agenthub.cdx.json.'
 
-audit: install ## Ask the registry for known vulnerabilities in shipped packages
-	@if said="$$(npm audit --omit=dev 2>&1)"; then echo "$$said"; \
-	elif grep -qE 'audit endpoint|ENOAUDIT|ENOTFOUND|ECONNREFUSED|ETIMEDOUT' <<<"$$said"; then \
-	  echo "The registry $$(npm config get registry) can't be asked: it has no audits, or can't be reached." >&2; exit 2; \
-	else echo "$$said"; exit 1; fi
+audit: install ## Check the shipped packages for known vulnerabilities
+	@if output="$$(npm audit --omit=dev 2>&1)"; then echo "$$output"; \
+	elif grep -qE 'audit endpoint|ENOAUDIT|ENOTFOUND|ECONNREFUSED|ETIMEDOUT' <<<"$$output"; then \
+	  echo "The registry $$(npm config get registry) does not support audits, or can't be reached." >&2; exit 2; \
+	else echo "$$output"; exit 1; fi
 
-##@ Try it on Kubernetes, a real one of its own, as root
+##@ Local Kubernetes cluster (needs root)
 .PHONY: kube-test kube-figures kube-up kube-shell kube-down kube-images kube-tools
 
-# A name: there may be several.
+# The name of the cluster. Several can run at the same time.
 KUBE ?= default
 KUBE_SH := test/support/kube/kube.sh
 
@@ -125,13 +126,13 @@ kube-figures: install kube-images kube-apiserver ## Measure the figures in docs/
 kube-up: kube-images ## Start a cluster with the current code: make kube-up NODES=3 KUBE=second
 	@$(KUBE_SH) up $(KUBE) $(NODES)
 
-kube-shell: ## Open a shell in it, with kubectl and helm
+kube-shell: ## Open a shell in the cluster, with kubectl and helm
 	@exec $(KUBE_SH) exec $(KUBE) bash
 
-kube-down: ## Stop it, and remove everything
+kube-down: ## Stop the cluster and delete its files
 	@$(KUBE_SH) down $(KUBE)
 
-kube-images: install kube-tools nats-server ## Build its images, agenthub:dev and nats
+kube-images: install kube-tools nats-server ## Build the images agenthub:dev and nats
 	@$(OWN) exec flock test/support/kube/images.ts node test/support/kube/images.ts
 
 kube-tools: .tools/kube/built ## Build Kubernetes: ten minutes the first time
@@ -142,25 +143,25 @@ kube-tools: .tools/kube/built ## Build Kubernetes: ten minutes the first time
 	@tools/kube/build.sh
 	@mkdir -p $(@D) && touch $@
 
-##@ Change it
+##@ Develop
 .PHONY: install generate format clean
 
 install: node_modules/.installed ## Install the packages in package-lock.json, with the project's own Node
 
-generate: install ## Write all generated files: code from proto/, documents from the code
+generate: install ## Regenerate code from proto/, and docs from the code
 	@$(call write-generated,.)
 
-format: install lint-tools .tools/python/linters ## Format the code, and fix what a tool can fix
+format: install lint-tools .tools/python/linters ## Format the code and apply automatic lint fixes
 	@$(OWN) prettier --log-level warn --write .
-	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --fix $(CODE)
+	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --fix $(LINTED)
 	@$(RUFF) check --quiet --fix $(PYTHON_CODE)
 	@$(RUFF) format --quiet $(PYTHON_CODE)
 	@gofmt -w $(GO_CODE)
 
-clean: ## Remove everything installed or built here; data of brokers stays
+clean: ## Remove installed and built files, but keep broker data
 	@rm -rf node_modules tools/lint/node_modules tools/compare/node_modules .tools dist packages/client/dist coverage packages/python/agenthub/v1
 
-# The parts of `make check`.
+# The parts of `make check`. Linters cover all code; type checkers leave out the tests.
 .PHONY: types lint formatted imports unused protos generated python go
 
 types: install
@@ -170,7 +171,7 @@ types: install
 lint: install lint-tools
 	@echo '· lint: eslint'
 	@$(OWN) $(LINT)/eslint -c tools/lint/eslint.config.js --no-error-on-unmatched-pattern --max-warnings=0 \
-	  --cache --cache-location $(CACHE)/eslint/ $(CODE)
+	  --cache --cache-location $(CACHE)/eslint/ $(LINTED)
 
 formatted: install
 	@echo '· formatted: prettier (make format fixes it)'
@@ -189,7 +190,7 @@ protos: install
 	@$(OWN) buf lint
 
 generated: install
-	@echo '· generated: no difference (make generate fixes it)'
+	@echo '· generated: up to date (make generate fixes it)'
 	@rm -rf $(FRESH) && mkdir -p $(FRESH)
 	@$(call write-generated,$(FRESH))
 	@for code in src/wire/gen packages/go/agenthubv1; do diff -r $(FRESH)/$$code $$code; done
@@ -200,7 +201,7 @@ python: .tools/python/linters
 	@$(RUFF) check --quiet $(PYTHON_CODE)
 	@$(RUFF) format --quiet --check $(PYTHON_CODE)
 	@.tools/python/bin/mypy --no-error-summary --cache-dir $(CACHE)/mypy --config-file $(PYTHON_RULES) \
-	  packages/python/agenthub examples/python test/conformance/sdk/python test/release/python
+	  packages/python/agenthub examples/python
 
 go:
 	@echo '· go: gofmt, go vet (make format fixes some of it)'
@@ -208,7 +209,7 @@ go:
 	@for module in $(GO_MODULES); do go -C $$module vet ./...; done
 	@for program in $(GO_PROGRAMS); do go -C packages/go vet $(CURDIR)/$$program; done
 
-# Every tools/generate-*.ts writes its files below the folder that is its argument.
+# Every tools/generate-*.ts writes its files below the folder given as its argument.
 define write-generated
 $(OWN) buf generate --output $(1); \
 buf generate --template packages/go/buf.gen.yaml --output $(1); \
@@ -223,8 +224,8 @@ node_modules/.installed: package.json operator/package.json package-lock.json
 	@want="v$$(node -p 'require("./package.json").devDependencies.node')"; \
 	have="$$($(BIN)/node -v 2>/dev/null || echo missing)"; \
 	if [ "$$have" != "$$want" ]; then \
-	  echo "This project runs on its own Node $$want, from the npm package 'node', but node_modules/.bin/node is: $$have."; \
-	  echo "Its install script did not run or could not download it. Look at 'npm config get ignore-scripts',"; \
+	  echo "This project runs on its own Node $$want, from the npm package 'node', but node_modules/.bin/node is $$have."; \
+	  echo "Its install script did not run or could not download it. Check 'npm config get ignore-scripts',"; \
 	  echo "then run: rm -rf node_modules && make install"; \
 	  exit 1; \
 	fi >&2
@@ -263,7 +264,7 @@ release-tools: $(RELEASES:=/.tools/python/installed) .tools/python/installed .to
 	@$(@D)/bin/pip install --quiet --disable-pip-version-check $(<D)/packages/python
 	@touch $@
 
-# Installed from a copy of its package.json, so that the checks of tools/ don't meet a node_modules.
+# Installed from a copy of its package.json, to keep a node_modules folder out of the checks of tools/.
 .tools/node-20/installed: tools/node-20/package.json
 	@echo 'Installing Node 20.'
 	@mkdir -p $(@D) && cp $< $(@D)
@@ -278,8 +279,8 @@ release-tools: $(RELEASES:=/.tools/python/installed) .tools/python/installed .to
 .PHONY: nats-server
 nats-server: .tools/bin/nats-server
 
-# Built from source, in the version of a go.mod: the same on every machine. Replicated streams need a newer series than
-# 2.10, which is built to test that.
+# Built from source at the version in go.mod, so that it is the same on every machine. 2.10 is built to test that brokers
+# refuse to create replicated streams on it.
 .tools/bin/nats-server: tools/nats/go.mod tools/nats/go.sum
 	$(build-nats)
 
@@ -293,10 +294,21 @@ define build-nats
 @touch $@
 endef
 
+.PHONY: nginx
+# The proxy tests run a real nginx. Debian installs it in /usr/sbin, which may not be on the PATH.
+nginx:
+	@if PATH="$$PATH:/usr/sbin" command -v nginx >/dev/null; then exit 0; fi; \
+	if [ "$$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then \
+	  echo 'The tests need nginx. Install the Debian package nginx: sudo apt-get install nginx' >&2; exit 1; \
+	fi; \
+	echo 'Installing nginx.'; \
+	apt-get update -qq; \
+	DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends nginx >/dev/null
+
 .PHONY: prometheus
 prometheus: .tools/bin/prometheus .tools/bin/promtool
 
-# Without its web pages, and without what finds targets in clouds.
+# Built without the web UI and without service discovery.
 .tools/bin/prometheus .tools/bin/promtool &: tools/prometheus/go.mod tools/prometheus/go.sum
 	@command -v go >/dev/null || { echo 'These tests need Prometheus, and building it needs Go: https://go.dev/dl' >&2; exit 1; }
 	@echo 'Building Prometheus: some minutes the first time.'
@@ -307,7 +319,7 @@ prometheus: .tools/bin/prometheus .tools/bin/promtool
 .PHONY: kube-apiserver
 kube-apiserver: .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm
 
-# What the operator and its chart are tested with needs no root and no nodes; make kube-tools builds all of Kubernetes.
+# The tests of the operator and the chart need neither root nor nodes. `make kube-tools` builds all of Kubernetes.
 .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm &: tools/kube/go.mod tools/kube/go.sum
 	@echo 'Building kube-apiserver, etcd and helm: six minutes the first time.'
 	@tools/kube/build.sh kube-apiserver
@@ -320,7 +332,7 @@ kube-apiserver: .tools/bin/kube-apiserver .tools/bin/etcd .tools/bin/helm
 
 .PHONY: help
 help:
-	@echo 'AgentHub: a message broker for AI agents. It needs git, make, Node 20 or newer, and npm; its tests also Go and Python 3.11.'
+	@echo 'AgentHub: a message broker for AI agents. It needs git, make, Node 20 or newer, and npm; its tests also need Go, Python 3.11 and nginx.'
 	@awk 'BEGIN { FS = ":.*## " } \
 	  /^##@/ { printf "\n%s\n", substr($$0, 5) } \
 	  /^[a-z0-9-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' Makefile

@@ -20,10 +20,10 @@ export default {
     '<rootDir>/test/kube/',
     ...LONG_SUITES.map((path) => `<rootDir>/${path}`),
   ],
-  // It ends what hangs, and is no measure of speed: a busy machine may be many times slower than a quiet one.
+  // Only ends tests that hang. It is generous, because a busy machine can be many times slower than an idle one.
   testTimeout: 60_000,
   maxWorkers: 2,
-  // Each test file gets its own copy of every module, and a worker never gives the memory back.
+  // Each test file gets its own copy of every module, and a worker never frees that memory.
   workerIdleMemoryLimit: '512MB',
   coverageProvider: 'v8',
   collectCoverageFrom: ['src/**/*.ts', '!src/wire/gen/**'],

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Puts what `make bench-compare` needs besides AgentHub into .tools/compare: Redis and RabbitMQ from Debian, unpacked
-# but not installed. So it needs no root, starts no service, and leaves the machine as it is. What can't be fetched is
-# reported, and left out of the comparison.
+# Unpacks Debian's Redis and RabbitMQ into .tools/compare for `make bench-compare`, without installing them, so it needs
+# no root and starts no service. A server that can't be fetched is reported and left out of the comparison.
 set -uo pipefail
 cd "$(dirname "$0")/../.."
 into="$PWD/.tools/compare"
@@ -14,7 +13,7 @@ unpack() {
   local name=$1 package=$2
   [ -e "$into/$name.done" ] && return
   if ! command -v apt-get >/dev/null; then
-    echo "There is no apt-get here, so $name is left out." >&2
+    echo "apt-get is not available, so $name is left out." >&2
     return
   fi
   echo "Fetching $name from the Debian archive." >&2
@@ -25,7 +24,7 @@ unpack() {
   fi
   mkdir -p "$root"
   for archive in "$archives"/*.deb; do dpkg -x "$archive" "$root" || return; done
-  # Erlang has to know that it is not where it was built for.
+  # Erlang's launcher has its installation path built in.
   [ -e "$root/usr/lib/erlang/bin/erl" ] && sed -i "s|ROOTDIR=/usr/lib/erlang|ROOTDIR=$root/usr/lib/erlang|" "$root/usr/lib/erlang/bin/erl"
   touch "$into/$name.done"
 }
@@ -35,11 +34,11 @@ unpack rabbitmq rabbitmq-server
 rm -rf "$archives"
 
 if ! cmp -s tools/compare/package.json tools/compare/node_modules/.installed 2>/dev/null; then
-  echo 'Installing the clients of the others.' >&2
+  echo 'Installing the clients of RabbitMQ and BullMQ.' >&2
   if npm install --no-save --no-audit --no-fund --loglevel=error --prefix tools/compare >&2; then
     cp tools/compare/package.json tools/compare/node_modules/.installed
   else
-    echo 'The clients of RabbitMQ and BullMQ can not be installed: both are left out.' >&2
+    echo 'The clients of RabbitMQ and BullMQ can't be installed, so both are left out.' >&2
   fi
 fi
 exit 0

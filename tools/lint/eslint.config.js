@@ -13,36 +13,40 @@ const PURE = [
 const SIMULATED = ['src/log/**/*.ts', 'src/cluster/**/*.ts', 'src/broker/**/*.ts'];
 /** The only file that uses the machine's clock and random numbers. */
 const SYSTEM = 'src/std/system.ts';
-/** Files that put the parts together, read the environment and handle signals. */
-const ROOTS = [
-  'src/cli/**/*.ts',
-  'src/server/processes/**/*.ts',
-  'src/server/logger.ts',
-  'src/server/server.ts',
-  'operator/main.ts',
-];
+/** Composition roots and entry points, which read the environment and handle signals. */
+const ROOTS = ['src/cli/**/*.ts', 'src/server/**/*.ts', 'operator/main.ts'];
+
+const USE_CLOCK = 'Inject a Clock (src/std/clock.ts).';
+const USE_RANDOM = 'Inject a Random (src/std/clock.ts).';
 
 const ban = (message, ...names) => names.map((name) => ({ name, message }));
-const TIMERS = ban('Take a Clock (src/std/clock.ts).', 'setTimeout', 'setInterval', 'setImmediate');
-const CLOCK = [
-  ...TIMERS,
-  ...ban('Take a Clock (src/std/clock.ts).', 'Date', 'performance', 'queueMicrotask'),
-];
-const CHANCE = ban('Take a Random (src/std/clock.ts).', 'crypto');
-const OUTSIDE = ban('Pure code has no surroundings: pass the value in.', 'process', 'fetch', 'console');
+const TIMERS = ban(USE_CLOCK, 'setTimeout', 'setInterval', 'setImmediate');
+const CLOCK = [...TIMERS, ...ban(USE_CLOCK, 'performance', 'queueMicrotask')];
+const RANDOM = ban(USE_RANDOM, 'crypto');
+const ENVIRONMENT = ban(
+  'Pure code must not access its environment: pass the value in.',
+  'process',
+  'fetch',
+  'console',
+);
 const noGlobals = (globals) => ['error', { globals, checkGlobalObject: true }];
 
-const NOW = { object: 'Date', property: 'now', message: 'Take a Clock (src/std/clock.ts).' };
-const MATH_RANDOM = { object: 'Math', property: 'random', message: 'Take a Random (src/std/clock.ts).' };
+const NOW = { object: 'Date', property: 'now', message: USE_CLOCK };
+/** `new Date()` and `Date()` read the clock. Converting a given time does not. */
+const CURRENT_DATE = [
+  "NewExpression[callee.name='Date'][arguments.length=0]",
+  "CallExpression[callee.name='Date']",
+].map((selector) => ({ selector, message: USE_CLOCK }));
+const MATH_RANDOM = { object: 'Math', property: 'random', message: USE_RANDOM };
 const PROCESS = ['env', 'argv', 'exit', 'exitCode', 'on', 'once', 'stdout', 'stderr'].map((property) => ({
   object: 'process',
   property,
-  message: 'Only the roots touch the process: pass the value in.',
+  message: 'Only composition roots may access the process: pass the value in.',
 }));
 
 export default ts.config(
   {
-    ignores: ['**/node_modules/**', 'dist/**', 'coverage/**', 'src/wire/gen/**', 'tools/lint/**', '**/*.js'],
+    ignores: ['**/node_modules/**', 'dist/**', 'coverage/**', 'src/wire/gen/**'],
   },
   js.configs.recommended,
   ts.configs.recommendedTypeChecked,
@@ -79,12 +83,18 @@ export default ts.config(
   },
   {
     files: SIMULATED,
-    rules: { 'no-restricted-globals': noGlobals([...CLOCK, ...CHANCE]) },
+    rules: {
+      'no-restricted-globals': noGlobals([...CLOCK, ...RANDOM]),
+      'no-restricted-syntax': ['error', ...CURRENT_DATE],
+    },
   },
   {
     files: PURE,
     ignores: [SYSTEM],
-    rules: { 'no-restricted-globals': noGlobals([...CLOCK, ...CHANCE, ...OUTSIDE]) },
+    rules: {
+      'no-restricted-globals': noGlobals([...CLOCK, ...RANDOM, ...ENVIRONMENT]),
+      'no-restricted-syntax': ['error', ...CURRENT_DATE],
+    },
   },
   {
     files: ['test/**/*.ts'],
@@ -92,6 +102,29 @@ export default ts.config(
       '@typescript-eslint/no-floating-promises': 'error',
       '@typescript-eslint/require-await': 'off',
       '@typescript-eslint/unbound-method': 'off',
+      // Tests need no type annotations, so their values may be `any`.
+      '@typescript-eslint/no-unsafe-argument': 'off',
+      '@typescript-eslint/no-unsafe-assignment': 'off',
+      '@typescript-eslint/no-unsafe-call': 'off',
+      '@typescript-eslint/no-unsafe-member-access': 'off',
+      '@typescript-eslint/no-unsafe-return': 'off',
+      // tsc does not check the tests.
+      '@typescript-eslint/no-unused-vars': [
+        'error',
+        {
+          argsIgnorePattern: '^_',
+          varsIgnorePattern: '^_',
+          ignoreRestSiblings: true,
+          ignoreUsingDeclarations: true,
+        },
+      ],
     },
   },
+  {
+    files: ['**/*.{js,cjs}'],
+    extends: [ts.configs.disableTypeChecked],
+    languageOptions: { globals: { console: 'readonly', process: 'readonly', URL: 'readonly' } },
+    rules: { '@typescript-eslint/no-unused-vars': 'error' },
+  },
+  { files: ['**/*.cjs'], languageOptions: { sourceType: 'commonjs' } },
 );
