@@ -3,7 +3,7 @@ import type { Clock, Random, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { decodeAnswer, decodeQuestion, encodeAnswer, encodeQuestion } from '../wire/peer/peer-message.ts';
-import type { Bus, Heard } from './bus.ts';
+import type { Bus } from './bus.ts';
 import type { RpcHandler, Peers } from './peers.ts';
 
 /** The maximum size of a request or response. The rest of the 8 MiB is for the header. */
@@ -30,21 +30,17 @@ export class BusPeers implements Peers {
   private readonly options: BusPeersOptions;
   private readonly answerers = new Map<string, RpcHandler>();
   private readonly asked = new ChurnMap<number, Asked>();
-  private readonly heard: readonly Heard[];
   /** Identifies this run of the process, so that responses to an earlier run are ignored. */
   private readonly start: number;
   private calls = 0;
-  private stopped = false;
 
   /** Subscribes to requests and responses. */
   constructor(options: BusPeersOptions) {
     const { self, bus, random } = options;
     this.options = options;
     this.start = random.uint32();
-    this.heard = [
-      bus.subscribe(`ask.${self}`, (message) => this.questioned(message)),
-      bus.subscribe(`answer.${self}`, (message) => this.answered(message)),
-    ];
+    bus.subscribe(`ask.${self}`, (message) => this.questioned(message));
+    bus.subscribe(`answer.${self}`, (message) => this.answered(message));
   }
 
   answer(question: string, answerer: RpcHandler): void {
@@ -71,21 +67,8 @@ export class BusPeers implements Peers {
     bus.publish(`ask.${broker}`, encodeQuestion({ start, call }, self, question, request));
   }
 
-  /** Unsubscribes. Pending calls fail with `unavailable`. */
-  stop(): void {
-    this.stopped = true;
-    for (const heard of this.heard) heard.stop();
-    const asked = [...this.asked.values()];
-    this.asked.clear();
-    for (const { timer, done } of asked) {
-      timer.cancel();
-      done(unavailable('this broker is stopping; try another one'), NOTHING);
-    }
-  }
-
   /** Returns an error if the request can't be sent. */
   private refuses(broker: string, request: Uint8Array): HubError | undefined {
-    if (this.stopped) return unavailable('this broker is stopping; try another one');
     if (!this.options.bus.connected) {
       return unavailable(`broker ${broker} can't be reached without a connection to NATS; try again`);
     }
@@ -97,7 +80,7 @@ export class BusPeers implements Peers {
     if (!asked) return;
     let answered = false;
     const answer = (error: HubError | undefined, response: Uint8Array): void => {
-      if (answered || this.stopped) return;
+      if (answered) return;
       answered = true;
       const long = response.length > MAX_BYTES ? tooLong('answer', response.length) : undefined;
       this.options.bus.publish(`answer.${asked.asker}`, encodeAnswer(asked, error ?? long, response));

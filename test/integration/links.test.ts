@@ -151,9 +151,7 @@ test('an RPC over NATS gets its response', async () => {
   ends.push(() => server.remove());
   const parts = { clock: systemClock, random: systemRandom, logger: silent };
   const near = new BusPeers({ self: 'near', bus: await openBus(server.url), ...parts });
-  ends.push(() => near.stop());
   const far = new BusPeers({ self: 'far', bus: await openBus(server.url), ...parts });
-  ends.push(() => far.stop());
   far.answer('double', (request, answer) => answer(undefined, Buffer.concat([request, request])));
   const doubled = (asker: BusPeers, half: string): Promise<string> =>
     new Promise((resolve, reject) => {

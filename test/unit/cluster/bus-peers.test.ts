@@ -160,16 +160,16 @@ describe('RPC between brokers', () => {
   });
 
   test('a response to an earlier run of the same broker id is ignored', () => {
-    const { network, near, ask } = pair();
+    const { network, ask } = pair();
     const former = ask('echo', 'former');
-    near.stop();
+    // This replaces the subscriptions of the earlier run.
     const again = network.peers('near', 3);
     const answers: Answer[] = [];
     again.ask('far', 'nobody', Buffer.alloc(0), 1_000, (problem, response) =>
       answers.push(problem ?? response.toString()),
     );
     network.clock.advance(2);
-    expect(former).toEqual([error('unavailable')]);
+    expect(former).toEqual([]);
     expect(answers).toEqual([error('unimplemented')]);
   });
 
@@ -190,16 +190,6 @@ describe('RPC between brokers', () => {
 });
 
 describe('BusPeers', () => {
-  test('stopping fails all pending and later calls', () => {
-    const { network, near, ask } = pair();
-    const open = ask('echo');
-    near.stop();
-    const after = ask('echo');
-    network.clock.advance(10);
-    expect([open, after]).toEqual([[error('unavailable')], [error('unavailable')]]);
-    expect(network.clock.pending).toBe(0);
-  });
-
   test('malformed messages are ignored', () => {
     const { network, ask } = pair();
     const answers = ask('echo', 'still here');
