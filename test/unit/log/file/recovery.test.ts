@@ -199,7 +199,7 @@ describe('recovery', () => {
       logs.disk.replace(segmentName(2), other.disk.content(segmentName(2)));
       const error = failure(() => logs.reopen('kill'));
       expect(error.code).toBe('corrupt');
-      expect(error.message).toContain('another store');
+      expect(error.message).toContain('store id differs');
     });
 
     test('a record inside the body of another is not mistaken for a record', () => {
