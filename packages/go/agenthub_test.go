@@ -265,7 +265,7 @@ func TestCancelledRequestEndsItsHandler(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	if cause := <-ended; !strings.Contains(cause.Error(), "nobody waits for it") {
+	if cause := <-ended; !strings.Contains(cause.Error(), "the request was abandoned") {
 		t.Error(cause)
 	}
 }
@@ -523,7 +523,7 @@ func TestRequestThatCanHaveNoResultEnds(t *testing.T) {
 	client := connectAgent(t, address, "forgetful")
 	startWorker(t, client, "forgetful", echo, nil)
 	mustRequest(t, client, TaskInput{To: "forgetful", ID: "order-17"})
-	if _, err := client.Request(t.Context(), TaskInput{To: "forgetful", ID: "order-17"}, nil); err == nil || !strings.Contains(err.Error(), "taken before") {
+	if _, err := client.Request(t.Context(), TaskInput{To: "forgetful", ID: "order-17"}, nil); err == nil || !strings.Contains(err.Error(), "already delivered") {
 		t.Error(err)
 	}
 
@@ -758,7 +758,7 @@ func TestWorkerComesBackWhenPolicyAllowsItAgain(t *testing.T) {
 	allow("")
 	select {
 	case line := <-output:
-		if !strings.Contains(line, "until a policy allows it again") {
+		if !strings.Contains(line, "until the policy allows it again") {
 			t.Error(line)
 		}
 	case <-time.After(time.Minute):
@@ -895,7 +895,7 @@ func TestLogSaysThatNobodyWorks(t *testing.T) {
 	client, output := connectWithLog(t, address, "novice")
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		if line := <-output; !strings.Contains(line, "nobody works") || !strings.Contains(line, "mailbox=summarize") {
+		if line := <-output; !strings.Contains(line, "has no worker") || !strings.Contains(line, "mailbox=summarize") {
 			t.Error(line)
 		}
 		cancel()

@@ -142,10 +142,10 @@ var finalStates = map[pb.TaskState]bool{
 func (p poller) whyMissing(view *pb.TaskView, err error) string {
 	switch {
 	case status.Code(err) == codes.NotFound:
-		return "is lost: ask again"
+		return "is lost: request it again"
 	// Only this request knows a generated ID, so no other can have consumed the result.
 	case p.chosen && finalStates[view.GetState()]:
-		return "has ended, and its result was taken before: choose another ID"
+		return "has ended, and its result was already delivered: choose another ID"
 	}
 	return ""
 }

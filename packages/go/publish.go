@@ -93,7 +93,7 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 	messages, chosen := make([]*pb.Task, len(tasks)), make([]bool, len(tasks))
 	for i, each := range tasks {
 		if each.Repeat != nil && level < repeatLevel {
-			return nil, errors.New("agenthub: this broker has an earlier version, which would do the task once: update it")
+			return nil, errors.New("agenthub: this broker is too old for schedules, and would run the task only once: update it")
 		}
 		message, err := each.message()
 		if err != nil {

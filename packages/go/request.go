@@ -38,7 +38,7 @@ func (c *Client) Request(ctx context.Context, input TaskInput, onProgress func(P
 		return nil, errors.New("agenthub: this task has many results: publish it with a Requester, and read its Results")
 	}
 	if input.KeepResult && input.ID == "" {
-		return nil, errors.New("agenthub: KeepResult needs an ID of your own, by which you ask for the result again")
+		return nil, errors.New("agenthub: KeepResult needs an explicit ID, to request the result again")
 	}
 	chosen := input.ID != ""
 	input.Requester = c.agent
@@ -146,7 +146,7 @@ func end(result *Result) (*Result, error) {
 func (c *Client) abandon(task *pb.Task, accepted <-chan Receipt) {
 	s := c.session
 	cancel := func() {
-		s.startCall(&pb.ClientFrame{Cancel: []*pb.CancelCall{{Mailbox: task.To, TaskId: task.Id, Reason: "nobody waits for it"}}})
+		s.startCall(&pb.ClientFrame{Cancel: []*pb.CancelCall{{Mailbox: task.To, TaskId: task.Id, Reason: "the request was abandoned"}}})
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -303,7 +303,7 @@ func (b *inbox) deliver(delivery *pb.Delivery, held *lease) {
 		// A late or repeated result.
 	default:
 		// Another program of this agent may wait for the result, or this one may request it again.
-		failed := failure("nobody here has asked for it", true)
+		failed := failure("this session has not requested the result", true)
 		pause := time.Second << min(delivery.Attempt, 10)
 		failed.GetFailed().RetryAfterMs = milliseconds(min(pause, maxForeignResultDelay))
 		b.session.settle(held, failed)
@@ -330,6 +330,6 @@ func (b *inbox) warnNoWorker(mailbox string) {
 	defer b.session.mu.Unlock()
 	if !b.idle[mailbox] {
 		b.idle[mailbox] = true
-		b.log.Warn("a request waits, because nobody works on its mailbox", "mailbox", mailbox)
+		b.log.Warn("a request is waiting, because its mailbox has no worker", "mailbox", mailbox)
 	}
 }

@@ -42,7 +42,7 @@ const (
 )
 
 var (
-	errHeartbeatTimeout = errors.New("the broker was not heard from for too long")
+	errHeartbeatTimeout = errors.New("no heartbeat from the broker in time")
 	errGoAway           = errors.New("the broker has asked to reconnect")
 )
 
@@ -401,7 +401,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	s.heartbeat = time.Duration(cmp.Or(welcome.HeartbeatMs, 3000)) * time.Millisecond
 	for _, each := range s.held {
 		if !welcome.Resumed {
-			s.drop(each, errors.New("the broker has given the session up"))
+			s.drop(each, errors.New("the session has expired at the broker"))
 		} else if left := time.Until(each.until); left > 0 {
 			// The extension may have been lost with the connection.
 			l.send(&pb.ClientFrame{Extend: []*pb.Extend{{Lease: each.id, RunMs: milliseconds(left)}}})
@@ -490,7 +490,7 @@ func (s *session) attach(spec *pb.Attach, deliver func(*pb.Delivery, *lease)) (*
 	for _, each := range s.attachments {
 		if each.spec.Mailbox == spec.Mailbox && strings.HasPrefix(spec.Mailbox, "reply:") {
 			// Two readers would each get only some of the results.
-			return nil, fmt.Errorf("agenthub: %s is read already, perhaps for requests: use another agent for one of both", spec.Mailbox)
+			return nil, fmt.Errorf("agenthub: %s already has a reader, perhaps for requests: use another agent for one of them", spec.Mailbox)
 		}
 	}
 	s.last++
@@ -532,7 +532,7 @@ func (s *session) attached(attached *pb.Attached) {
 	// A denied reply mailbox is not retried, so that requests fail instead of waiting forever.
 	case refusal.Code == codes.PermissionDenied && a.accepted() && !strings.HasPrefix(a.spec.Mailbox, "reply:"):
 		if !a.denied {
-			s.log.Error("detached, until a policy allows it again", "mailbox", a.spec.Mailbox, "error", refusal)
+			s.log.Error("detached until the policy allows it again", "mailbox", a.spec.Mailbox, "error", refusal)
 		}
 		a.denied = true
 		pause = deniedRetryInterval
@@ -695,7 +695,7 @@ func (s *session) send(number uint64) {
 		// The broker would end this connection, and the next one as well.
 		s.answered(number, answer{err: &Error{
 			Code:    codes.ResourceExhausted,
-			Message: fmt.Sprintf("%d bytes at once are too many (grpc.maxMessageBytes is %d)", c.size, limit),
+			Message: fmt.Sprintf("%d bytes exceed the message size limit (grpc.maxMessageBytes is %d)", c.size, limit),
 			Limit:   "grpc.maxMessageBytes",
 		}})
 		return

@@ -134,7 +134,7 @@ func (c *Client) pollEvents(ctx context.Context, request *pb.WatchTasksRequest) 
 	}
 	request.After = found.Next
 	if found.Incomplete {
-		c.log.Warn("not all that has happened in a mailbox was seen", "mailbox", request.Mailbox)
+		c.log.Warn("some task events were missed", "mailbox", request.Mailbox)
 	}
 	return found.Events, nil
 }

@@ -189,7 +189,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease) {
 	stopAbortTimer := context.AfterFunc(ctx, func() { time.AfterFunc(w.abortGrace, freeSlot) })
 	defer stopAbortTimer()
 	log := w.client.log.With("mailbox", held.attachment.spec.Mailbox, "attempt", delivery.Attempt)
-	settlement = failure("the handler has ended its goroutine", true)
+	settlement = failure("the handler called runtime.Goexit", true)
 	// The task must be settled even after a panic or runtime.Goexit.
 	defer func() {
 		if recovered := recover(); recovered != nil {
@@ -258,7 +258,7 @@ func (c *Client) completed(answer any) (*pb.Settlement, error) {
 	limit := c.session.taskBytes()
 	c.session.mu.Unlock()
 	if len(payload) > limit {
-		return nil, Permanent(fmt.Errorf("a result of %d bytes: limits.taskBytes is %d; answer with a reference", len(payload), limit))
+		return nil, Permanent(fmt.Errorf("a result of %d bytes: limits.taskBytes is %d; return a reference instead", len(payload), limit))
 	}
 	return &pb.Settlement{Verdict: &pb.Settlement_Completed{
 		Completed: &pb.Completed{Payload: payload, ContentType: contentType},

@@ -132,7 +132,7 @@ export class Attachments {
       if (!state.barred)
         this.logger.error(
           { mailbox: state.spec.mailbox, code: error.code },
-          `detached, until a policy allows it again: ${error.message}`,
+          `detached until the policy allows it again: ${error.message}`,
         );
       state.barred = true;
       this.retry(state, BARRED_MS);

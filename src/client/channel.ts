@@ -21,7 +21,7 @@ export class Channel<T> implements AsyncIterableIterator<T> {
   next(): Promise<IteratorResult<T>> {
     this.finish();
     if (this.waiting !== undefined) {
-      return Promise.reject(new TypeError('ask for the next one when the last one has come'));
+      return Promise.reject(new TypeError('next() was called before the previous call had resolved'));
     }
     const value = this.end === undefined ? this.take() : undefined;
     if (value !== undefined) return Promise.resolve(this.hand(value));

@@ -26,8 +26,9 @@ export function checkNames(options: object, known: ReadonlySet<string>, owner = 
   for (const given in options) {
     if (known.has(given)) continue;
     const near = closest(given, known);
-    const hint = near === undefined ? `there are ${[...known].join(', ')}` : `did you mean ${near}?`;
-    throw bad(owner === '' ? given : `${owner}.${given}`, `is no option; ${hint}`);
+    const hint = near === undefined ? `the options are ${[...known].join(', ')}` : `did you mean ${near}?`;
+    const field = owner === '' ? given : `${owner}.${given}`;
+    throw new HubError('invalid', `unknown option "${field}"; ${hint}`, { field });
   }
 }
 
@@ -69,7 +70,7 @@ export function checkHeaders(headers: unknown, field: string): void {
  */
 export function mailboxFor(capability: unknown, field: string): string {
   const word = name(capability, field);
-  if (capabilityOf(word) !== '') throw bad(field, `must be the word alone: ${capabilityOf(word)}`);
+  if (capabilityOf(word) !== '') throw bad(field, `must not have the prefix type: ${capabilityOf(word)}`);
   return capabilityMailbox(word);
 }
 

@@ -80,7 +80,7 @@ function credentialsOf(address: string, tls: TlsOptions | undefined): ChannelCre
     const { message } = toHubError(cause);
     throw new HubError(
       'invalid',
-      `the certificates for TLS can't be used (${message}); check that all are PEM, and that the key is that of the certificate`,
+      `the TLS certificates are invalid (${message}); check that all are PEM, and that the key matches the certificate`,
       { field: 'tls', cause },
     );
   }

@@ -97,7 +97,7 @@ class GrpcLink implements Link {
     try {
       header = authorization(await ask());
     } catch (cause) {
-      const message = `the token can't be had: ${toHubError(cause).message}`;
+      const message = `can't get the token: ${toHubError(cause).message}`;
       return this.closed(new HubError('unavailable', message, { cause, field: 'token' }));
     }
     if (this.open) this.start(header);
@@ -139,7 +139,7 @@ class GrpcLink implements Link {
 
   end(): void {
     if (this.stream) this.stream.end();
-    else this.closed(new HubError('cancelled', 'the connection was given up'));
+    else this.closed(new HubError('cancelled', 'the connection was cancelled'));
   }
 
   destroy(): void {
@@ -164,5 +164,5 @@ function authorization(token: string | undefined): string | undefined {
   const header = `Bearer ${token.trim()}`;
   if (/^[ -~]*$/.test(header)) return header;
   // The message must not contain the token, because errors are logged.
-  throw new HubError('invalid', 'the token has characters that no token can have', { field: 'token' });
+  throw new HubError('invalid', 'the token contains invalid characters', { field: 'token' });
 }

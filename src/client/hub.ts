@@ -197,7 +197,7 @@ export class Hub implements AsyncDisposable {
     checkWait(options.timeoutMs, 'timeoutMs');
     if (signal?.aborted) throw aborted(signal, false);
     if (task.keepResult && !task.id) {
-      const message = 'task.id: a kept result needs an id of your own, by which you ask for it again';
+      const message = 'task.id: a kept result needs an explicit id, to request it again';
       throw new HubError('invalid', message, { field: 'task.id' });
     }
     if (task.repeat) {
@@ -254,7 +254,7 @@ export class Hub implements AsyncDisposable {
   results(agent = this.options.agent): AsyncIterableIterator<TaskResult> {
     if (agent === '') {
       const message =
-        'whose results? Name an agent, here or in connect(), and publish with it as the requester: without one no result is kept';
+        'results() needs an agent: name one here or in connect(), and publish with it as the requester';
       throw new HubError('invalid', message, { field: 'agent' });
     }
     return this.inbox(agent).results();
@@ -440,7 +440,7 @@ export class Hub implements AsyncDisposable {
     const why = await this.unserved(fields);
     if (why === '' || this.told.get(mailbox)) return;
     this.told.set(mailbox, true);
-    this.options.logger.warn({ task }, `a request waits${why}`);
+    this.options.logger.warn({ task }, `a request is waiting${why}`);
   }
 
   /** Explains why a slow task has no worker; '' if it has one or the reason is unknown. */
@@ -456,9 +456,9 @@ export class Hub implements AsyncDisposable {
       asked.catch(() => {}),
     );
     this.asking--;
-    if (found?.state === 'delivered') return `: only listeners to ${mailbox} have got it`;
-    if (found?.waitsFor === 'no-worker') return `: nobody works on ${mailbox}`;
-    return found?.waitsFor === 'type' ? `: no worker of ${mailbox} takes its type` : '';
+    if (found?.state === 'delivered') return `: only listeners to ${mailbox} have received it`;
+    if (found?.waitsFor === 'no-worker') return `: there is no worker for ${mailbox}`;
+    return found?.waitsFor === 'type' ? `: no worker of ${mailbox} accepts its type` : '';
   }
 
   /** Publishes a task; its span is a child of `under`. */
@@ -476,7 +476,7 @@ export class Hub implements AsyncDisposable {
     const fields = fieldsOf(task, id, agent);
     if (task.repeat && this.session.level < REPEAT_LEVEL) {
       const message =
-        'task.repeat: this broker has an earlier version, which would do the task once; update it';
+        'task.repeat: this broker is too old for schedules, and would run the task only once; update it';
       throw new HubError('precondition', message, { field: 'task.repeat' });
     }
     return fields;
@@ -528,7 +528,7 @@ function tasksAt(mailbox: Mailbox): string {
   const of = parseMailbox(given);
   if (of.kind !== 'reply') return given;
   const how = `results('${of.agent}') reads them, or agenthub task result ${of.agent}`;
-  throw bad('mailbox', `must be one of tasks; ${given} has results: ${how}`);
+  throw bad('mailbox', `must be a task mailbox; ${given} has results: ${how}`);
 }
 
 function typesOf({ types = [] }: Pick<WorkOptions, 'types'>): readonly string[] {

@@ -203,7 +203,13 @@ export class Inbox implements Receiver {
       before?.dropped?.resolve();
     } else if (this.resultReaders.size > 0 || this.isOwn(result.taskId))
       this.waiting.push({ delivery, result });
-    else settler.failed(delivery, 'nobody here has asked for it', true, backoff(delivery.attempt, STRAY, 0));
+    else
+      settler.failed(
+        delivery,
+        'this session has not requested the result',
+        true,
+        backoff(delivery.attempt, STRAY, 0),
+      );
   }
 
   /** Detaches when there are no readers or pending requests, so that other sessions of the agent get the results. */
@@ -244,7 +250,7 @@ export class Inbox implements Receiver {
     const bytes = waiting.reduce((sum, { delivery: { start, end } }) => sum + end - start, 0);
     if (!isFull && bytes <= WAITING_BYTES) return;
     for (const { delivery } of waiting.splice(waiting.length / 2))
-      settler.failed(delivery, 'nobody has read it yet', true, backoff(delivery.attempt, KEPT, 0));
+      settler.failed(delivery, 'the result has not been read yet', true, backoff(delivery.attempt, KEPT, 0));
   }
 
   private take(): TaskResult | undefined {

@@ -42,7 +42,7 @@ export class LeaseUpdates {
     }
     const { length } = update.payload;
     if (length > this.taskBytes) {
-      const why = `a progress report of ${length} bytes is not sent; the broker takes ${this.taskBytes}`;
+      const why = `a progress report of ${length} bytes is not sent; the limit is ${this.taskBytes}`;
       return this.logger.warn({ limit: 'limits.taskBytes' }, why);
     }
     this.updates.set(delivery, update);

@@ -313,8 +313,7 @@ export function fieldsOf(task: TaskInput, id: string, requester: string): Outgoi
   const to = name(mailboxOf(task), 'task.to');
   const asker = name(task.requester ?? requester, 'task.requester');
   if (task.keepResult && asker === '') {
-    const message =
-      'task.requester: a kept result needs an agent that it is for; name it here or in connect()';
+    const message = 'task.requester: a kept result needs a requester; name one here or in connect()';
     throw new HubError('invalid', message, { field: 'task.requester' });
   }
   checkHeaders(headers, 'task.headers');

@@ -452,7 +452,7 @@ export class Publisher {
   private tooLarge(): HubError {
     return new HubError(
       'invalid',
-      `the task is larger than the ${this.taskBytes} bytes that the broker takes; put the data elsewhere and send a reference`,
+      `the task is larger than the ${this.taskBytes} bytes that the broker accepts; store the data elsewhere and send a reference`,
       { field: 'task.payload', limit: 'limits.taskBytes' },
     );
   }
@@ -465,7 +465,7 @@ export class Publisher {
     return new HubError(
       'deadline',
       `the broker did not acknowledge the task within ${timeoutMs} ms${cause}${why}; ` +
-        'it may have been accepted: publish it again with the same id, which has no effect then',
+        'it may have been accepted: publishing it again with the same id is safe',
     );
   }
 }

@@ -213,8 +213,8 @@ export class Request {
 
 /** The error of a request that was aborted by its signal. */
 export function aborted(signal: AbortSignal | undefined, goesOn: boolean): HubError {
-  const then = goesOn ? 'goes on' : 'is being cancelled';
-  return new HubError('cancelled', `the request was given up, and its task ${then}`, {
+  const then = goesOn ? 'continues' : 'is being cancelled';
+  return new HubError('cancelled', `the request was aborted, and its task ${then}`, {
     cause: signal?.reason as unknown,
   });
 }
@@ -223,7 +223,7 @@ export function aborted(signal: AbortSignal | undefined, goesOn: boolean): HubEr
 function withAdvice(error: HubError, requester: string): HubError {
   const { code, message } = error;
   if (code !== 'permission' || !message.includes(requester)) return error;
-  const advice = 'say which agent asks: --requester, with mcp --agent, in a program the option agent';
+  const advice = 'name the requester: --requester, --agent for mcp, or the option agent in the SDK';
   return new HubError(code, `${advice} (${message})`, { field: 'task.requester', cause: error });
 }
 
@@ -234,7 +234,7 @@ function notAccepted({ id, to }: OutgoingTask, ms: number, refusal: HubError): H
 }
 
 function late({ id, to, keepResult }: OutgoingTask, ms: number, why: string): HubError {
-  const then = keepResult ? 'it goes on, so ask again' : 'its task is being cancelled';
+  const then = keepResult ? 'the task continues, so request it again' : 'its task is being cancelled';
   return new HubError('deadline', `task ${id} for ${to} had no result within ${ms} ms${why}; ${then}`);
 }
 
@@ -242,12 +242,12 @@ function missed({ id, to, keepResult }: OutgoingTask, state: string | undefined)
   if (state === undefined) {
     return new HubError(
       'aborted',
-      `task ${id} for ${to} is lost: the broker does not know it any more; ask again`,
+      `task ${id} for ${to} is lost: the broker no longer knows it; request it again`,
     );
   }
   const why = keepResult
-    ? 'its result is not kept: it was deleted, came over the event bus, or was first asked for without keepResult; choose another id'
-    : 'who asked for it first has its result; choose another id, and set keepResult to be able to ask again';
+    ? 'its result is not kept: it was deleted, came over the event bus, or was first requested without keepResult; choose another id'
+    : 'its result went to the first requester; choose another id, and set keepResult to make the request repeatable';
   return new HubError('conflict', `task ${id} for ${to} has ended (${state}), and ${why}`, {
     field: 'task.id',
   });

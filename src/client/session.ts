@@ -267,7 +267,7 @@ export class Session implements ServerFrameVisitor {
       this.hand();
       for (const ack of this.refusals.splice(0)) this.publisher.acknowledged(ack);
     } catch (error) {
-      const why = new HubError('internal', 'a frame of the broker can not be read', { cause: error });
+      const why = new HubError('internal', "can't parse a frame from the broker", { cause: error });
       this.options.logger.error({ err: error }, why.message);
       return this.lost(why);
     }
@@ -318,7 +318,7 @@ export class Session implements ServerFrameVisitor {
 
   private moveIfDone(): void {
     if (this.leases.count > 0 || !this.settler.idle) return;
-    this.lost(new HubError('unavailable', 'the broker stops, and nothing is in flight any more'));
+    this.lost(new HubError('unavailable', 'the broker is draining, and no tasks are in flight'));
   }
 
   // ── Connections ──────────────────────────────────────────────────────────
@@ -369,7 +369,7 @@ export class Session implements ServerFrameVisitor {
     this.unheard = 0;
     this.timer?.cancel();
     const { resumed, sessionId, limits } = welcome;
-    if (!resumed) this.drop(this.leases.takeAll(), 'the broker has given the session up');
+    if (!resumed) this.drop(this.leases.takeAll(), 'the session has expired at the broker');
     this.proxyCuts.connected(welcome.broker, resumed);
     this.id = sessionId;
     this.level = welcome.level;
@@ -430,7 +430,8 @@ export class Session implements ServerFrameVisitor {
   /** Ends the session after an error that a retry can't fix. */
   private banned(why: HubError): void {
     const { logger } = this.options;
-    if (this.opening === undefined) logger.error({ code: why.code }, `disconnected for good: ${why.message}`);
+    if (this.opening === undefined)
+      logger.error({ code: why.code }, `disconnected permanently: ${why.message}`);
     this.over(why);
   }
 
@@ -517,7 +518,9 @@ export class Session implements ServerFrameVisitor {
     const every = this.welcome?.heartbeatMs || DEFAULT_HEARTBEAT_MS;
     this.timer = this.options.clock.after(every, () => {
       if (++this.unheard > MISSED) {
-        return this.lost(new HubError('unavailable', `the broker was not heard for ${MISSED * every} ms`));
+        return this.lost(
+          new HubError('unavailable', `no heartbeat from the broker for ${MISSED * every} ms`),
+        );
       }
       this.pulseDue = true;
       this.outbox.wake();

@@ -77,7 +77,7 @@ export class Settler {
     if (answer !== undefined && answer.payload.length > this.taskBytes) {
       throw new HubError(
         'invalid',
-        `the result is larger than the ${this.taskBytes} bytes that the broker takes; put the data elsewhere and answer with a reference`,
+        `the result is larger than the ${this.taskBytes} bytes that the broker accepts; store the data elsewhere and return a reference`,
         { field: 'result', limit: 'limits.taskBytes' },
       );
     }

@@ -2,28 +2,28 @@ import { HubError } from '../std/errors.ts';
 
 /** Patterns of grpc-js connection errors, and their explanations. */
 const MEANINGS: readonly (readonly [sign: RegExp, meaning: string])[] = [
-  [/ECONNREFUSED/, 'nothing listens there; `agenthub serve` starts one'],
-  [/Name resolution failed/, 'the name has no address'],
+  [/ECONNREFUSED/, 'connection refused; `agenthub serve` starts one'],
+  [/Name resolution failed/, 'DNS lookup failed'],
   [
     /did not answer in time|Deadline exceeded/,
-    'nothing there answers in time; it may be stopped, or overloaded',
+    'the connection timed out; the broker may be stopped or overloaded',
   ],
   [
     /^Connection dropped|ECONNRESET/,
-    'it has broken off the connection, as one does that dies, or does not accept the client certificate',
+    'the connection was reset; the broker may have crashed, or refused the client certificate',
   ],
-  [/wrong version number/, 'what listens there speaks no TLS'],
+  [/wrong version number/, 'the server does not use TLS'],
   [
     /self.signed.cert|unable.to.(verify|get.(local.|issuer))/i,
-    'its certificate is of an authority that is not trusted here; name that one: --ca-file, in a program tls.ca',
+    'its certificate is signed by an untrusted CA; pass that CA with --ca-file, or tls.ca in the SDK',
   ],
   [
     /alert certificate required/,
-    'it asks for a client certificate; show one: --cert-file and --key-file, in a program tls.cert and tls.key',
+    'it requires a client certificate; pass one with --cert-file and --key-file, or tls.cert and tls.key in the SDK',
   ],
   [
     /Protocol error|Last error: Failed to connect/,
-    'what listens there speaks no gRPC with us; it may want TLS, not trust the client certificate, or be the HTTP port',
+    'the gRPC handshake failed; the server may require TLS, not trust the client certificate, or be the HTTP port',
   ],
 ];
 
@@ -42,7 +42,8 @@ export function unreachable(address: string, why: HubError): HubError {
   const [, meaning] = MEANINGS.find(([sign]) => sign.test(message)) ?? [];
   // For TLS errors, for example, the innermost message is the useful one.
   const inner = /Last error: (?:Error(?: \[\w+\])?: )?(.*?)[.:\s]*Resolution note: /s.exec(message)?.[1];
-  const said = meaning ?? inner ?? `${message}; is one running there? \`agenthub serve\` starts one`;
+  const said =
+    meaning ?? inner ?? `${message}; is a broker running at that address? \`agenthub serve\` starts one`;
   return new HubError('unavailable', `no broker at ${address}: ${said}`, { cause: why });
 }
 

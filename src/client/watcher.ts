@@ -98,7 +98,7 @@ export class Watcher {
     } catch (error) {
       const { code } = toHubError(error);
       if (code !== 'unimplemented') throw error;
-      const message = `${this.mailbox} can't be watched: a broker has an earlier version; update it`;
+      const message = `${this.mailbox} can't be watched: a broker is too old; update it`;
       throw new HubError(code, message, { cause: error });
     }
     this.lookAgain();
@@ -132,7 +132,7 @@ export class Watcher {
     const request = create(WatchTasksRequestSchema, { mailbox, types: [...types], after });
     const { events, next, incomplete } = await this.session.call(Broker.method.watchTasks, request, callMs);
     this.position = next;
-    if (incomplete) logger.warn({ mailbox }, `not all that has happened in ${mailbox} was seen`);
+    if (incomplete) logger.warn({ mailbox }, `some task events of ${mailbox} were missed`);
     for (const event of events) if (!this.isClosed) this.saw(new TaskEvent(event));
   }
 

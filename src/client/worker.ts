@@ -329,14 +329,14 @@ export class TaskWorker implements Worker, Receiver {
     job?.processing?.failed(error);
     const facts = { err: error, task: job?.task, mailbox: this.mailbox, attempt: delivery.attempt };
     const failure = failureOf(error);
-    if (failure.kind === 'later') this.logger.debug(facts, 'a task is given back for a while');
+    if (failure.kind === 'later') this.logger.debug(facts, 'a task is requeued with a delay');
     else {
       // An aborted handler is expected to throw.
       this.logger[delivery.held ? 'warn' : 'debug'](
         facts,
         failure.kind === 'attempt'
-          ? 'a task failed; it is tried again if it has attempts left'
-          : 'a task failed for good',
+          ? 'a task failed; it is retried if it has attempts left'
+          : 'a task failed permanently',
       );
     }
     this.session.settler.threw(delivery, failure);
@@ -348,7 +348,7 @@ export class TaskWorker implements Worker, Receiver {
     const job = this.jobs.get(delivery);
     this.logger.warn(
       { task: job?.task, mailbox: this.mailbox, reason },
-      'a handler goes on though its signal was aborted; the next task begins beside it',
+      'a handler ignores its aborted signal; its slot is given to the next task',
     );
     job?.processing?.failed(new HubError('cancelled', reason));
     this.done(delivery);

@@ -278,7 +278,7 @@ describe('what does not go well', () => {
     const planner = await hubOf(broker);
     for (const to of ['quiet', 'loud']) await expect(planner.request({ to })).rejects.toThrow('no such form');
     const facts = expect.stringMatching(/PermanentError: no such form.*mailbox: 'loud'/s);
-    expect(seen.mock.calls).toEqual([['agenthub:', 'a task failed for good', facts]]);
+    expect(seen.mock.calls).toEqual([['agenthub:', 'a task failed permanently', facts]]);
     seen.mockRestore();
   });
 
@@ -389,12 +389,12 @@ describe('what does not go well', () => {
     const late = (type: string) => hub.request({ capability: 'paint', type }, { timeoutMs: 50 });
     await expect(late('oil')).rejects.toMatchObject({
       code: 'deadline',
-      message: expect.stringContaining('had no result within 50 ms: nobody works on type:paint;'),
+      message: expect.stringContaining('had no result within 50 ms: there is no worker for type:paint;'),
     });
     await hub.work({ capability: 'paint' }, (_task, { signal }) => once(signal, 'abort'), {
       types: ['water'],
     });
-    await expect(late('oil')).rejects.toThrow('no worker of type:paint takes its type;');
+    await expect(late('oil')).rejects.toThrow('no worker of type:paint accepts its type;');
     await expect(late('water')).rejects.toThrow('had no result within 50 ms; its task');
   });
 
@@ -407,7 +407,7 @@ describe('what does not go well', () => {
     await heard.promise;
     await expect(late).rejects.toMatchObject({
       code: 'deadline',
-      message: expect.stringContaining(': only listeners to diary have got it;'),
+      message: expect.stringContaining(': only listeners to diary have received it;'),
     });
   });
 

@@ -169,7 +169,7 @@ with Hub("${address}", "parent") as hub:
         try:
             hub.request("notebook")
         except RuntimeError as error:
-            sys.exit("make a Hub after the fork" not in str(error))
+            sys.exit("create a Hub after the fork" not in str(error))
     print(os.waitpid(child, 0)[1])
 `);
     expect(stdout).toBe('0\n');
@@ -304,11 +304,16 @@ except Exception as error:
   });
 
   test('find the broker that is there, demand what it can do, work on some types, and cancel the rest', async () => {
-    const address = `127.0.0.1:${(await start({ data: { log: 'memory' } })).embedded.grpcPort}`;
-    const { stdout } = await python.evaluate(`
+    const port = (await start({ data: { log: 'memory' } })).embedded.grpcPort;
+    const address = `127.0.0.1:${port}`;
+    const down = await startProxy(port);
+    down.shut(true);
+    const { stdout } = await python
+      .evaluate(
+        `
 from agenthub import Hub
 
-with Hub("127.0.0.1:1, ${address}", "reviewer", durability="memory") as hub:
+with Hub("${down.address}, ${address}", "reviewer", durability="memory") as hub:
     hub.work("type:review", lambda task, job: f"reviewed {task.type}", types=["text"])
     hub.work("type:review", lambda task, job: f"seen {task.type}", types=["image", "film"])
     hub.publish("type:review", type="song", id="17").result(timeout=20)
@@ -317,7 +322,9 @@ with Hub("127.0.0.1:1, ${address}", "reviewer", durability="memory") as hub:
     print(hub.cancel("", "17").exception(timeout=20))
 with Hub("${address}", durability="synced") as hub:
     print(hub.publish("type:review").exception(timeout=20))
-`);
+`,
+      )
+      .finally(() => down.close());
     expect(stdout.split('\n')).toEqual([
       "['reviewed text', 'seen film']",
       "['cancelled', 'too_late', 'not_found']",
@@ -341,7 +348,7 @@ with Hub("${address}", "novice") as hub:
     hub.request("summarize", "a text")
     print(said.get(timeout=20).getMessage())
 `);
-    expect(stdout).toBe('a request waits, because nobody works on summarize\n');
+    expect(stdout).toBe('a request is waiting, because there is no worker for summarize\n');
   });
 
   test('hear at once of what could not work', async () => {
@@ -373,18 +380,19 @@ attempt(hub.request, "novice")
 hub.close()
 attempt(hub.work, "novice", print)
 `);
-    const taken = 'reply:novice is read already, perhaps for requests: use another agent for one of both';
+    const taken =
+      'reply:novice already has a reader, perhaps for requests: use another agent for one of them';
     expect(stdout.trimEnd().split('\n')).toEqual([
       'a handler is called with a task and a job: too many positional arguments',
       'an async handler runs on the event loop: call `work` in a coroutine',
       'payload.since is not JSON-serializable: unsupported type timedelta',
-      'keep_result needs an id of your own, by which you ask for the result again',
+      'keep_result needs an explicit id, to request the result again',
       'a task that repeats has many results: publish it with a requester, and read its `results`',
       expect.stringMatching(/^id=17: /),
       'reply:novice has no tasks: use `results`',
       taken,
       taken,
-      'the session is over',
+      'the session has ended',
     ]);
   });
 
@@ -468,7 +476,7 @@ hub.close()
 `);
     const hub = await connect({ address, agent: 'asker' });
     const thought = hub.request({ capability: 'think' });
-    expect((await worker).stdout).toMatch(/^nobody can work on type:think here, /);
+    expect((await worker).stdout).toMatch(/^can't work on type:think, /);
     await hub.work({ capability: 'think' }, () => 'thought');
     expect(await thought).toMatchObject({ attempts: 1, executor: 'asker' });
     await hub.close();
@@ -608,7 +616,7 @@ print(hub.request("tool", id="order-17").exception(timeout=20))
 hub.close()
 `);
     expect(stdout).toBe(
-      "b'done'\ntask order-17 for tool has ended, and its result was taken before: choose another id\n",
+      "b'done'\ntask order-17 for tool has ended, and its result was already delivered: choose another id\n",
     );
     await hub.close();
   });

@@ -126,10 +126,12 @@ class Hub(Session):
         handler = threaded(handler)
         with self._lock:
             if self._terminated.is_set():
-                raise self._error or RuntimeError("the session is over")
+                raise self._error or RuntimeError("the session has ended")
             if mailbox.startswith("reply:") and mailbox in [each.mailbox for each in self._attachments.values()]:
                 # Two readers would each get only some of the results.
-                raise ValueError(f"{mailbox} is read already, perhaps for requests: use another agent for one of both")
+                raise ValueError(
+                    f"{mailbox} already has a reader, perhaps for requests: use another agent for one of them"
+                )
             # Running a notebook cell again should replace the handler.
             same = (
                 number

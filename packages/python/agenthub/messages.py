@@ -171,7 +171,7 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
         except (AttributeError, TypeError, ValueError) as error:
             raise ValueError(f"{name}={value!r}: {error}") from error
     if built.keep_result and not built.id:
-        raise ValueError("keep_result needs an id of your own, by which you ask for the result again")
+        raise ValueError("keep_result needs an explicit id, to request the result again")
     return built
 
 

@@ -107,7 +107,7 @@ class Publisher:
 
 def log_failure(answer: concurrent.futures.Future[PublishAck]) -> None:
     if error := answer.exception():
-        log.error("not all that was published is accepted: %s", error)
+        log.error("a publish has failed: %s", error)
 
 
 def split_batches(tasks: Iterable[task_pb2.Task]) -> Iterator[session_pb2.Publish]:

@@ -44,7 +44,7 @@ class Request(Answer[Message]):
     def result(self, timeout: float | None = None) -> Message:
         """Waits for the result. With asyncio, await the request instead."""
         if self.loop and self.loop is asyncio._get_running_loop() and not self.done():
-            raise RuntimeError("await the request: to wait with `result` would stop the async handlers of this loop")
+            raise RuntimeError("await the request: `result` would block the async handlers of this loop")
         return super().result(timeout)
 
     def _accept(self) -> None:

@@ -105,7 +105,7 @@ class Requester:
         if pending is None and key not in self._kept:
             # Another program of this agent may wait for the result, or this one may request it again. In that case it
             # must be redelivered before `_detect_lost_results` fails the request.
-            raise RetryLater(min(2**job.attempt, GRACE_S / 2), "nobody here has asked for it")
+            raise RetryLater(min(2**job.attempt, GRACE_S / 2), "this session has not requested the result")
         # A result without an outcome is an interim status from an agent of the event bus.
         if pending and result.outcome != "unspecified":
             self._end(pending, result)
@@ -194,12 +194,14 @@ class Requester:
         """Why no result will arrive, unless it is already in flight; otherwise ''."""
         found = self._look_up(pending)
         if isinstance(found, grpc.StatusCode):
-            return "is lost: ask again" if found == grpc.StatusCode.NOT_FOUND else ""
+            return "is lost: request it again" if found == grpc.StatusCode.NOT_FOUND else ""
         mailbox, _ = pending.key
         if found.waits_for == broker_pb2.WAIT_CAUSE_NO_WORKER and mailbox not in self._warned_mailboxes:
             self._warned_mailboxes.add(mailbox)
-            log.warning("a request waits, because nobody works on %s", mailbox)
-        return "has ended, and its result was taken before: choose another id" if found.state in FINAL_STATES else ""
+            log.warning("a request is waiting, because there is no worker for %s", mailbox)
+        return (
+            "has ended, and its result was already delivered: choose another id" if found.state in FINAL_STATES else ""
+        )
 
     def _look_up(self, pending: Pending) -> broker_pb2.TaskView | grpc.StatusCode:
         """Passes on the task's progress and kept result. Returns the task, or why it could not be read."""

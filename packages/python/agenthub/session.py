@@ -112,7 +112,7 @@ class Session:
         with self._lock:
             self._lock.wait_for(lambda: self._welcomed or self._terminated.is_set(), timeout_s)
             if self._terminated.is_set():
-                raise self._error or RuntimeError("the session is over")
+                raise self._error or RuntimeError("the session has ended")
             if not self._welcomed:
                 addresses, why = ", ".join(self._settings.addresses), self._last_error or "no answer in time"
                 raise HubError(f"no broker at {addresses}: {why}", grpc.StatusCode.UNAVAILABLE)
@@ -142,7 +142,7 @@ class Session:
     def wait(self) -> None:
         """Blocks until the session is closed or Ctrl-C is pressed. Raises the error that has ended the session, if any."""
         if asyncio._get_running_loop():
-            raise RuntimeError("`await hub.wait_closed()`: to wait here would stop the event loop")
+            raise RuntimeError("`await hub.wait_closed()`: waiting here would block the event loop")
         with contextlib.suppress(KeyboardInterrupt):
             self._thread.join()
         self.close()
@@ -201,7 +201,7 @@ class Session:
     def _check_process(self) -> None:
         """Raises in a forked child, which has none of the threads, and where `_lock` may stay locked forever."""
         if os.getpid() != self._process:
-            raise RuntimeError("this process is a fork of the one that made the Hub: make a Hub after the fork")
+            raise RuntimeError("this process is a fork of the one that created the Hub: create a Hub after the fork")
 
     def _send_frame(self, **fields: Any) -> None:
         self._outgoing.put(session_pb2.ClientFrame(**fields))
@@ -230,7 +230,7 @@ class Session:
             for call in frame.cancel:
                 call.call = number
             if self._terminated.is_set():
-                future.set_exception(self._error or RuntimeError("the session is over"))
+                future.set_exception(self._error or RuntimeError("the session has ended"))
             else:
                 self._batches[number] = Unacknowledged(frame, future)
                 self._transmit(number)
@@ -289,7 +289,7 @@ class Session:
             self._error = error
         with self._lock:
             self._terminated.set()
-            self._ended(self._error or RuntimeError("the session is over"))
+            self._ended(self._error or RuntimeError("the session has ended"))
         if self._error:
             self._closed.set_exception(self._error)
         else:

@@ -78,5 +78,5 @@ class Watch:
         self._request.after = found.next
         self._events.extend(map(Message, found.events))
         if found.incomplete:
-            log.warning("not all that has happened in %s was seen", mailbox)
+            log.warning("some task events of %s were missed", mailbox)
         return False

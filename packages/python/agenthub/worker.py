@@ -164,7 +164,7 @@ class Worker:
             raise PermanentError(str(error)) from None
         size = len(payload) + len(content_type) + sum(len(name) + len(value) for name, value in headers.items())
         if size > (limit := self._session._limits.task_bytes):
-            raise PermanentError(f"a result of {size} bytes: limits.taskBytes is {limit}; answer with a reference")
+            raise PermanentError(f"a result of {size} bytes: limits.taskBytes is {limit}; return a reference instead")
         return session_pb2.Completed(payload=payload, content_type=content_type, headers=headers)
 
     def _failed(self, delivery: session_pb2.Delivery, message: Message, error: BaseException) -> session_pb2.Settlement:

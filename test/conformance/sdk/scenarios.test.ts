@@ -518,7 +518,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
     test('address and token come from the environment, and Kubernetes service links are ignored', async () => {
       const agent = await startDriver({
         AGENTHUB_BROKER_ADDR: addressOf(secured),
-        AGENTHUB_BROKER_PORT: 'tcp://127.0.0.1:1',
+        AGENTHUB_BROKER_PORT: `tcp://${addressOf(broker)}`,
         AGENTHUB_CLIENT_TOKEN: `${TOKEN}\r`,
       }).connect('agent', {});
       expect(await agent.publish({ task: { mailbox } })).toBe(false);

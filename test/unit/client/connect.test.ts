@@ -95,12 +95,8 @@ test('certificates that can not be read are an error of connect, and of nothing 
 });
 
 test.each([
-  ['a token', 'secret\ntext', `can't dial ${address}: the token has characters that no token can have`],
-  [
-    'a function',
-    () => 'secret\ntext',
-    "the token can't be had: the token has characters that no token can have",
-  ],
+  ['a token', 'secret\ntext', `can't dial ${address}: the token contains invalid characters`],
+  ['a function', () => 'secret\ntext', "can't get the token: the token contains invalid characters"],
 ])('a wrong token is an error of connect, which does not show it: %s', async (_what, token, message) => {
   await expect(connect({ address, token, connectTimeoutMs: 0 })).rejects.toMatchObject({
     message,
@@ -110,16 +106,16 @@ test.each([
 test.each<readonly string[]>([
   [
     'No connection established. Last error: Error: connect ECONNREFUSED 127.0.0.1:1. Resolution note: ',
-    'nothing listens there; `agenthub serve` starts one',
+    'connection refused; `agenthub serve` starts one',
   ],
   [
     'No connection established. Last error: Error: read ECONNRESET. Resolution note: ',
-    'it has broken off the connection, as one does that dies, or does not accept the client certificate',
+    'the connection was reset; the broker may have crashed, or refused the client certificate',
   ],
-  ['Name resolution failed for target dns:nosuch.invalid:1', 'the name has no address'],
+  ['Name resolution failed for target dns:nosuch.invalid:1', 'DNS lookup failed'],
   [
     'No connection established. Last error: Protocol error (2026-12-18T15:34:43.318Z). Resolution note: ',
-    'what listens there speaks no gRPC with us; it may want TLS, not trust the client certificate, or be the HTTP port',
+    'the gRPC handshake failed; the server may require TLS, not trust the client certificate, or be the HTTP port',
   ],
   [
     'No connection established. Last error: Error: certificate has expired. Resolution note: ',
@@ -134,17 +130,17 @@ test.each<readonly string[]>([
     'unable to verify the first certificate; if the root CA is installed locally, try running Node.js with --use-system-ca',
   ].map((said) => [
     `No connection established. Last error: Error: ${said}. Resolution note: `,
-    'its certificate is of an authority that is not trusted here; name that one: --ca-file, in a program tls.ca',
+    'its certificate is signed by an untrusted CA; pass that CA with --ca-file, or tls.ca in the SDK',
   ]),
   [
     'No connection established. Last error: 40C:error:0A00045C:SSL routines:ssl3_read_bytes:tlsv13 alert certificate required:../rec_layer_s3.c:918:SSL alert number 116\n',
-    'it asks for a client certificate; show one: --cert-file and --key-file, in a program tls.cert and tls.key',
+    'it requires a client certificate; pass one with --cert-file and --key-file, or tls.cert and tls.key in the SDK',
   ],
   [
     'Deadline exceeded after 30.008s,name resolution: 0.023s,Waiting for LB pick',
-    'nothing there answers in time; it may be stopped, or overloaded',
+    'the connection timed out; the broker may be stopped or overloaded',
   ],
-  ['it went away', 'it went away; is one running there? `agenthub serve` starts one'],
+  ['it went away', 'it went away; is a broker running at that address? `agenthub serve` starts one'],
 ])('that there is no broker is said in plain words: %s', (said = '', meant) => {
   const error = unreachable('hub:1', new HubError('unavailable', said));
   expect(error).toMatchObject({ code: 'unavailable', message: `no broker at hub:1: ${meant}` });
@@ -154,7 +150,7 @@ test('a key that is not that of the certificate is an error of who dials, which 
   const tls = { ca: 'no PEM', cert: 'nor this', key: 'nor that' };
   await expect(connect({ address, tls })).rejects.toMatchObject({
     code: 'invalid',
-    message: expect.stringContaining('check that all are PEM, and that the key is that of the certificate'),
+    message: expect.stringContaining('check that all are PEM, and that the key matches the certificate'),
   });
 });
 

@@ -31,14 +31,14 @@ test.each<[string, string, (hub: Untyped) => unknown]>([
   const hub = await new FakeBroker().connected({ agent: 'planner' });
   await expect((async () => use(hub as unknown as Untyped))()).rejects.toMatchObject({
     code: 'invalid',
-    message: expect.stringContaining(`${field} is no option; did you mean ${meant}?`),
+    message: expect.stringContaining(`unknown option "${field}"; did you mean ${meant}?`),
   });
 });
 
 test('an option like no other is refused with a list of those that there are', async () => {
   const hub = await new FakeBroker().connected({ agent: 'planner' });
   await expect(hub.request(task, { patience: 5 } as object)).rejects.toThrow(
-    'patience is no option; there are durability, timeoutMs, signal, onProgress',
+    'unknown option "patience"; the options are durability, timeoutMs, signal, onProgress',
   );
 });
 

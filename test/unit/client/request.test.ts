@@ -326,7 +326,7 @@ describe('a request', () => {
     broker.link.say({ publishAck: [{ batch, refused: [{ code: 7, message }] }] });
     await expect(request).rejects.toMatchObject({
       code: 'permission',
-      message: `say which agent asks: --requester, with mcp --agent, in a program the option agent (${message})`,
+      message: `name the requester: --requester, --agent for mcp, or the option agent in the SDK (${message})`,
     });
   });
 
@@ -473,7 +473,7 @@ describe('a request', () => {
     await broker.pass(40_000);
     await expect(request).rejects.toMatchObject({
       code: 'aborted',
-      message: expect.stringContaining('ask again'),
+      message: expect.stringContaining('request it again'),
     });
     await broker.close(hub);
     expect(broker.clock.pending).toBe(0);
@@ -508,7 +508,7 @@ describe('a request', () => {
       task: { taskId: 'a', state: TaskState.QUEUED, waitsFor: WaitCause.NO_WORKER },
     };
     await broker.pass(120_000);
-    expect(said).toEqual(['a request waits: nobody works on x']);
+    expect(said).toEqual(['a request is waiting: there is no worker for x']);
     await broker.close(hub);
     expect(broker.clock.pending).toBe(0);
   });

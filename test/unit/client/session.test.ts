@@ -118,7 +118,7 @@ test('people are told once that the broker is out of reach, and when it will hav
   await broker.pass(60_000);
   expect(warn.mock.calls).toEqual([[expect.anything(), expect.stringContaining('did not answer')]]);
   broker.link.break(new HubError('unauthenticated', 'the token has expired'));
-  expect(error.mock.calls).toEqual([[expect.anything(), 'disconnected for good: the token has expired']]);
+  expect(error.mock.calls).toEqual([[expect.anything(), 'disconnected permanently: the token has expired']]);
 });
 
 test('why there is no connection is told in plain words, also to the program', async () => {
@@ -134,7 +134,7 @@ test('why there is no connection is told in plain words, also to the program', a
   broker.link.break(refused);
   await broker.pass(1_000);
   broker.link.break(refused);
-  const message = 'no broker at broker:1: nothing listens there; `agenthub serve` starts one';
+  const message = 'no broker at broker:1: connection refused; `agenthub serve` starts one';
   expect(warn).toHaveBeenCalledWith(expect.anything(), `reconnecting: ${message}`);
   expect(onStateChange).toHaveBeenLastCalledWith('reconnecting', expect.objectContaining({ message }));
 });
@@ -149,8 +149,8 @@ test('people are told when there is another reason why there is no connection', 
     await broker.pass(5_000);
   }
   expect(warn.mock.calls.map(([, message]) => message)).toEqual([
-    expect.stringContaining('nothing listens there'),
-    expect.stringContaining('it may want TLS'),
+    expect.stringContaining('connection refused'),
+    expect.stringContaining('may require TLS'),
   ]);
 });
 
@@ -1115,9 +1115,9 @@ describe('a worker', () => {
         task: '0',
         mailbox: 'planner',
         attempt: 2,
-        message: 'a task failed; it is tried again if it has attempts left',
+        message: 'a task failed; it is retried if it has attempts left',
       },
-      { err: errors[1], task: '1', mailbox: 'planner', attempt: 2, message: 'a task failed for good' },
+      { err: errors[1], task: '1', mailbox: 'planner', attempt: 2, message: 'a task failed permanently' },
     ]);
   });
 
@@ -1165,7 +1165,7 @@ describe('a worker', () => {
     expect(warn.mock.calls).toEqual([
       [
         { task: 'hangs', mailbox: 'planner', reason: 'its time is up' },
-        expect.stringContaining('the next task begins'),
+        expect.stringContaining('its slot is given to the next task'),
       ],
     ]);
   });

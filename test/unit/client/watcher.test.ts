@@ -22,7 +22,7 @@ test('a watcher goes on after trouble, and says once what it was, and that it ma
   expect(warnings).toEqual(["planner can't be watched now: no broker serves it"]);
   broker.link.answer = { next: '2', incomplete: true, events: [{ id: 'a' }] };
   await broker.pass(250);
-  expect(warnings.slice(1)).toEqual(['not all that has happened in planner was seen']);
+  expect(warnings.slice(1)).toEqual(['some task events of planner were missed']);
   broker.link.answer = new HubError('permission', 'planner may not read planner');
   await broker.pass(1000);
   broker.link.answer = { next: '3', events: [{ id: 'b' }] };
@@ -40,7 +40,7 @@ test('a watcher that the broker refuses does not begin, and one ends with its co
   broker.link.answer = new HubError('permission', 'spy may not read planner');
   await expect(hub.watch('planner', () => {})).rejects.toMatchObject({ code: 'permission' });
   broker.link.answer = new HubError('unimplemented', 'no such method');
-  await expect(hub.watch('planner', () => {})).rejects.toThrow('earlier version');
+  await expect(hub.watch('planner', () => {})).rejects.toThrow('too old');
   broker.link.answer = {};
   const { closed } = await hub.watch('planner', () => {});
   broker.link.break(new HubError('unauthenticated', 'the token was withdrawn'));
