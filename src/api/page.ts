@@ -22,7 +22,7 @@ export class Page<T> {
   private readonly size: number;
   private readonly after: string;
   private items: { readonly key: string; readonly make: () => T }[] = [];
-  /** What comes after this key is on a later page. */
+  /** Keys after this one belong to a later page. */
   private last: string | undefined;
 
   /** @throws HubError `invalid` if the size is too large or the token is malformed. */
@@ -30,11 +30,11 @@ export class Page<T> {
     this.size = pageSize(request.pageSize);
     this.after = Buffer.from(request.pageToken, 'base64url').toString();
     if (tokenOf(this.after) !== request.pageToken) {
-      throw new HubError('invalid', 'page_token is not one of this broker', { field: 'page_token' });
+      throw new HubError('invalid', 'page_token is invalid', { field: 'page_token' });
     }
   }
 
-  /** Whether an item with this key may be on the page. In a long list, few are. */
+  /** Whether an item with this key can be on the page. Lets callers skip most items of a long list. */
   fits(key: string): boolean {
     return key > this.after && (this.last === undefined || key <= this.last);
   }

@@ -1,72 +1,55 @@
-import type { PeerCertificate } from 'node:tls';
-import type { Handler } from '../transport/grpc/call.ts';
-import type { Done } from '../std/done.ts';
-import type { BrokerResponse, BrokerRpc } from '../broker/rpc/router.ts';
 import {
   DEFAULT_NAMESPACE,
   DEFAULT_NAMESPACE_WORD,
   isNamespace,
   NAMESPACE_ADVICE,
 } from '../core/namespace.ts';
-import { HubError, toHubError } from '../std/errors.ts';
+import type { Done } from '../std/done.ts';
+import { HubError } from '../std/errors.ts';
+import type { CallInfo } from '../transport/call-info.ts';
+import { NamespaceMapper } from '../wire/native/namespace-mapper.ts';
+import type { Actor, Audit } from './audit.ts';
+import type { Authenticator } from './authenticator.ts';
 import type { Namespaces } from './policy/namespaces.ts';
-import type { Policy } from './policy/policy.ts';
-import type { Principal } from './policy/principal.ts';
 import type { Action } from './policy/permissions.ts';
 import { Permissions } from './policy/permissions.ts';
-import { NamespaceMapper } from '../wire/native/namespace-mapper.ts';
-import { received } from '../wire/native/service.ts';
-import { statusOf } from '../obs/internal-errors.ts';
-import type { Actor, Audit } from './audit.ts';
-import type { Credentials, Authenticator } from './authenticator.ts';
-import { addressOfPeer } from './authenticator.ts';
-import { isProxied } from '../transport/local-caller.ts';
+import type { Policy } from './policy/policy.ts';
+import type { Principal } from './policy/principal.ts';
 
-/** How many principals' rights are cached. */
-const REMEMBERED = 10_000;
+/** How many principals' permissions are cached. */
+const MAX_CACHED = 10_000;
 
-/** How long to wait for each broker when all of them are asked, in milliseconds. */
-const POLL_MS = 2000;
-
-/** The metadata key for the namespace that a call refers to, if it isn't the caller's own. */
+/** The header in which a call names a namespace other than the caller's own. */
 const NAMESPACE_KEY = 'agenthub-namespace';
-
-/** What a gRPC call tells about its caller. */
-export interface CallCredentials {
-  readonly metadata: { get(name: string): readonly unknown[] };
-  getPeer(): string;
-  getPath(): string;
-  getAuthContext(): { readonly sslPeerCertificate?: PeerCertificate };
-}
 
 /** An authenticated caller. */
 export interface Caller {
   readonly principal: Principal;
   readonly peer: string;
-  /** The caller as the audit log names it. */
-  readonly actor: Actor;
-  /** Translates the names of the namespace that the call refers to. */
+  /** Maps the names of the namespace that the call refers to. */
   readonly names: NamespaceMapper;
-  /** Whether its sessions must be protected from other callers, who may be strangers. */
+  /** Whether other callers must be kept from resuming this caller's sessions. */
   readonly isolated: boolean;
-  /** What it may do under the policy that was in force when it was admitted. */
+  /** The permissions at the time of authentication. */
   readonly permissions: Permissions;
-  /** What it may do under the current policy, with its current groups. */
+  /** The permissions under the current policy, with the principal's current groups. */
   currentPermissions(): Permissions;
-  /** Whether its credentials are still valid, apart from their expiry. */
+  /** Whether the credentials have not been revoked. Does not check their expiry. */
   isStillValid(): boolean;
-  /** Throws HubError `permission`, and writes it to the audit log, if the caller may not do that now. */
-  require(act: Action, field: string): void;
-  /** Writes the refusal to the audit log, and throws it. */
+  /** Audits and throws HubError `permission` unless the current permissions allow the action. */
+  require(action: Action, field: string): void;
+  /** Audits the refusal, and throws it. */
   refuse(refusal: HubError): never;
-  /** Returns a check for each task that it publishes, or `undefined` if it may publish everything. */
-  guard(permissions: Permissions): Guard | undefined;
+  /** Returns the check that authorizes each published task under `permissions`, and audits refusals. */
+  guard(permissions: Permissions): Guard;
+  /** Runs an administrative operation on `target`, and writes its outcome to the audit log. */
+  audited<T>(operation: string, target: string, run: () => Promise<T>): Promise<T>;
 }
 
 /** Returns the reason why a task may not be published, or `undefined` if it may. */
 type Guard = (mailbox: string, type: string, requester: string) => HubError | undefined;
 
-/** The dependencies of a {@link AccessControl}. */
+/** The dependencies of an {@link AccessControl}. */
 export interface AccessControlOptions {
   readonly authenticator: Authenticator;
   readonly audit: Audit;
@@ -78,7 +61,7 @@ export interface AccessControlOptions {
   readonly showNamespaces?: (() => boolean) | undefined;
 }
 
-/** Authenticates callers, and determines their rights. */
+/** Authenticates callers, and determines their namespace and permissions. */
 export class AccessControl {
   readonly audit: Audit;
   private readonly options: AccessControlOptions;
@@ -96,30 +79,11 @@ export class AccessControl {
     return showNamespaces?.() === true || namespaces?.().empty === false;
   }
 
-  /**
-   * Authenticates the caller of a gRPC method. The error is `unauthenticated` or, for the namespace that it asks for,
-   * `permission` or `invalid`.
-   */
-  admit(caller: CallCredentials, done: Done<Caller>): void {
-    const [asked] = caller.metadata.get(NAMESPACE_KEY);
-    const namespace = typeof asked === 'string' && asked !== '' ? asked : undefined;
-    this.enterWith(credentialsOf(caller), caller.getPeer(), caller.getPath(), done, namespace);
-  }
-
-  /**
-   * Authenticates a caller with these credentials, who wants to do `action`.
-   *
-   * @param asked the namespace that the call refers to, in its user-facing form. By default, the caller's own.
-   */
-  enterWith(
-    credentials: Credentials,
-    peer: string,
-    action: string,
-    done: Done<Caller>,
-    asked?: string,
-  ): void {
+  /** Authenticates a call. The error is `unauthenticated` or, for the namespace that it names, `permission` or `invalid`. */
+  authenticate(call: CallInfo, done: Done<Caller>): void {
+    const { peer, action, namespace: asked } = call;
     const { authenticator, audit } = this.options;
-    authenticator.authenticate(credentials, (error, principal) => {
+    authenticator.authenticate(call, (error, principal) => {
       if (error) {
         audit.refused({ who: '', peer }, action, error);
         return done(error, undefined);
@@ -135,7 +99,7 @@ export class AccessControl {
     });
   }
 
-  /** Whether that principal would still be admitted to that namespace. */
+  /** Whether the principal's credentials are not revoked, and still allow the namespace. */
   isStillValid(principal: Principal, namespace: string): boolean {
     const now = this.options.authenticator.renewed(principal);
     return now !== undefined && !this.namespaceRefusal(now, namespace);
@@ -154,7 +118,9 @@ export class AccessControl {
     if (namespace === home) return undefined;
     const field = NAMESPACE_KEY;
     if (home !== DEFAULT_NAMESPACE) {
-      return new HubError('permission', `${principal.name} may not leave its namespace, ${home}`, { field });
+      return new HubError('permission', `${principal.name} may use only its own namespace, ${home}`, {
+        field,
+      });
     }
     if (!isNamespace(namespace)) return new HubError('invalid', NAMESPACE_ADVICE, { field });
     return this.permissionsOf(principal, home).refusal({ verb: 'admin', resource: 'namespaces' }, field);
@@ -168,7 +134,7 @@ export class AccessControl {
   /** What the principal may do in that namespace under the current policy. */
   permissionsOf(principal: Principal, namespace: string): Permissions {
     const policy = this.options.policy();
-    if (policy !== this.judgedBy || this.known.size >= REMEMBERED) this.known.clear();
+    if (policy !== this.judgedBy || this.known.size >= MAX_CACHED) this.known.clear();
     this.judgedBy = policy;
     const key = [namespace, principal.role, principal.name, ...principal.groups].join('\n');
     let permissions = this.known.get(key);
@@ -178,7 +144,7 @@ export class AccessControl {
   }
 }
 
-/** An authenticated caller with the action that it was admitted for. */
+/** An authenticated caller, with the RPC or route that the audit log names. */
 class AuthenticatedCaller implements Caller {
   readonly principal: Principal;
   readonly permissions: Permissions;
@@ -196,7 +162,7 @@ class AuthenticatedCaller implements Caller {
     this.action = action;
   }
 
-  get actor(): Actor {
+  private get actor(): Actor {
     return actorIn(this.names.namespace, this.principal, this.peer);
   }
 
@@ -222,8 +188,8 @@ class AuthenticatedCaller implements Caller {
     throw refusal;
   }
 
-  guard(permissions: Permissions): Guard | undefined {
-    if (!permissions.limited) return undefined;
+  guard(permissions: Permissions): Guard {
+    if (!permissions.limited) return allowAll;
     return (to, type, requester) => {
       if (permissions.publishes(to, type, requester)) return undefined;
       const refusal = permissions.refusal({ verb: 'publish', resource: to, type, requester }, 'task.to');
@@ -231,67 +197,14 @@ class AuthenticatedCaller implements Caller {
       return refusal;
     };
   }
+
+  audited<T>(operation: string, target: string, run: () => Promise<T>): Promise<T> {
+    return this.access.audit.during(this.actor, operation, target, run);
+  }
 }
 
 function actorIn(namespace: string, { name: who }: Principal, peer: string): Actor {
   return { who, peer, ...(namespace === DEFAULT_NAMESPACE ? {} : { namespace }) };
 }
 
-function credentialsOf(caller: CallCredentials): Credentials {
-  const { metadata } = caller;
-  const [authorization] = metadata.get('authorization');
-  // A proxy on this machine speaks for other clients, who must not be trusted like local ones.
-  const direct = !isProxied((name) => metadata.get(name).length > 0);
-  return {
-    authorization: typeof authorization === 'string' ? authorization : undefined,
-    address: direct ? addressOfPeer(caller.getPeer()) : undefined,
-    certificate: () => caller.getAuthContext().sslPeerCertificate,
-  };
-}
-
-/**
- * Creates a unary handler for authenticated callers. Whatever `answer` throws or rejects with becomes the status of the
- * call. `answer` gets and returns all names in the form used inside the cluster.
- */
-export function unary<Request, Response>(
-  access: Pick<AccessControl, 'admit'>,
-  answer: (request: Request, admission: Caller, caller: CallCredentials) => Response | Promise<Response>,
-): Handler<Request, Response> {
-  return (call, respond) => {
-    access.admit(call, (refused, caller) => {
-      if (refused) return respond(statusOf(refused));
-      const { names } = caller;
-      const answered = async (): Promise<Response> =>
-        names.leaving(await answer(names.entering(received(call.request)), caller, call));
-      answered().then(
-        (response) => respond(null, response),
-        (error: unknown) => respond(statusOf(names.isDefault ? error : names.error(toHubError(error)))),
-      );
-    });
-  };
-}
-
-/** Like {@link promised}, for functions that only report whether they have failed. */
-export function succeeded(act: (done: (error: HubError | undefined) => void) => void): Promise<undefined> {
-  return promised((done) => act((error) => (error ? done(error, undefined) : done(undefined, undefined))));
-}
-
-/** Turns a function with a callback into a promise. It rejects if `act` throws. */
-export function promised<T>(act: (done: Done<T>) => void): Promise<T> {
-  return new Promise((resolve, reject) => {
-    try {
-      act((error, value) => (error ? reject(error) : resolve(value)));
-    } catch (error) {
-      reject(toHubError(error));
-    }
-  });
-}
-
-/** Asks all live brokers. Waits for each for at most `timeoutMs`. */
-export function polled<Request, Response>(
-  question: BrokerRpc<Request, Response>,
-  request: Request,
-  timeoutMs = POLL_MS,
-): Promise<readonly BrokerResponse<Response>[]> {
-  return promised((done) => question.ofEach(request, timeoutMs, (answers) => done(undefined, answers)));
-}
+function allowAll(): undefined {}

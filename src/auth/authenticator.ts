@@ -12,10 +12,10 @@ import { isLocalPeer } from '../transport/local-caller.ts';
 import type { Tokens } from './tokens.ts';
 import { holderOf } from './tokens.ts';
 
-/** The part of a verified client certificate that names the principal. With `none`, certificates don't name anybody. */
+/** The part of a verified client certificate that names the principal. With `none`, certificates don't authenticate. */
 export type CertificateName = 'none' | 'cn' | 'dns' | 'uri';
 
-/** The credentials that a {@link Authenticator} accepts. */
+/** The credentials that an {@link Authenticator} accepts. */
 export interface AuthenticatorOptions {
   /** The current tokens of agents: first those of the configuration, then those of the tokens file, if there is one. */
   readonly tokens: () => readonly Tokens[];
@@ -23,7 +23,7 @@ export interface AuthenticatorOptions {
   readonly adminTokens: () => readonly Tokens[];
   readonly issuers: readonly JwtIssuer[];
   readonly certificates: CertificateName;
-  /** Admits anybody, provided that no credentials are configured for agents. */
+  /** Accepts anonymous callers, provided that no credentials are configured for agents. */
   readonly insecure: boolean;
   readonly clock: Clock;
 }
@@ -32,13 +32,13 @@ export interface AuthenticatorOptions {
 export interface Credentials {
   /** The value of the header or metadata entry `authorization`. */
   readonly authorization: string | undefined;
-  /** The bare IP address of the peer. Undefined if it is unknown, or if the peer is a proxy for somebody else. */
+  /** The bare IP address of the peer. Undefined if it is unknown, or if the peer is a proxy. */
   readonly address: string | undefined;
   /** The certificate of the peer, if it presented one that was verified. */
   readonly certificate: () => PeerCertificate | undefined;
 }
 
-/** How long a verified JWT is trusted without verifying it again, in milliseconds, and how many are remembered. */
+/** How long a verified JWT is cached, in milliseconds, and the size of the cache. */
 const BELIEVED_MS = 60_000;
 const BELIEVED = 10_000;
 /** Longer tokens are rejected without being looked up. */
@@ -46,18 +46,18 @@ const MAX_TOKEN = 16 * 1024;
 
 /**
  * Authenticates callers. Several kinds of credentials can be accepted at once: static bearer tokens (RFC 6750), tokens
- * of an issuer (JWT) and client certificates. If none of them is configured, callers on this machine are admitted.
+ * of an issuer (JWT) and client certificates. If none of them is configured, local callers are accepted.
  *
- * | presents | if | is admitted as |
+ * | presents | if | is authenticated as |
  * |---|---|---|
  * | an admin token | always | that administrator |
  * | an agent's token, static or from an issuer | always | that agent |
- * | any other token | always | nobody; but if no tokens are configured, it is ignored |
+ * | any other token | always | rejected; but if no tokens are configured, it is ignored |
  * | a verified certificate | certificates name principals | that agent |
  * | nothing | local, and there are no admin tokens | an administrator |
  * | nothing | local, there are admin tokens, and agents need no credentials | an agent |
  * | nothing | `insecure`, and agents need no credentials | an agent |
- * | nothing | otherwise | nobody |
+ * | nothing | otherwise | rejected |
  *
  * {@link isLocalPeer} decides which callers are local. Only the hashes of static tokens are kept in memory.
  */
@@ -72,7 +72,7 @@ export class Authenticator {
 
   /**
    * Authenticates a caller. `done` is called immediately, unless a JWT has to be verified first. The error is
-   * `unauthenticated` if the caller is not admitted, or `unavailable` if the keys of an issuer can't be fetched.
+   * `unauthenticated` if the caller is rejected, or `unavailable` if the keys of an issuer can't be fetched.
    */
   authenticate(credentials: Credentials, done: Done<Principal>): void {
     let found: Principal | { readonly token: string; readonly issuer: JwtIssuer };
@@ -86,8 +86,8 @@ export class Authenticator {
   }
 
   /**
-   * The current version of an admitted principal, whose token may have other groups by now. Returns `undefined` if the
-   * token was removed, or now belongs to another name or namespace. Another token with the same name does not count.
+   * The current version of an authenticated principal, whose groups may have changed. Returns `undefined` if its token
+   * was removed, or now belongs to another name or namespace. Another token with the same name does not count.
    */
   renewed(principal: Principal): Principal | undefined {
     const { token, role, name, namespace } = principal;
@@ -114,7 +114,7 @@ export class Authenticator {
       if (keyless) return loopback('agent');
     }
     if (insecure && keyless) return ANONYMOUS;
-    const needed = certificates === 'none' ? 'a token' : 'a token, or a client certificate that is valid,';
+    const needed = certificates === 'none' ? 'a token' : 'a token or a valid client certificate';
     throw new HubError('unauthenticated', `${needed} is needed; send "authorization: Bearer <token>"`);
   }
 
@@ -124,7 +124,7 @@ export class Authenticator {
     if (token === undefined || token.length > MAX_TOKEN) {
       throw new HubError(
         'unauthenticated',
-        'the header is not understood; send "authorization: Bearer <token>"',
+        'the authorization header is malformed; send "authorization: Bearer <token>"',
       );
     }
     for (const known of [...adminTokens(), ...tokens()]) {
@@ -135,12 +135,12 @@ export class Authenticator {
     if (named === undefined) {
       throw new HubError(
         'unauthenticated',
-        'the token is not known to this broker; check it, or ask for one',
+        'the token is not known to this broker; check it, or ask an administrator for one',
       );
     }
     const issuer = issuers.find((one) => one.issuer === named);
     if (issuer) return { token, issuer };
-    throw new HubError('unauthenticated', 'the token is of an issuer that this broker does not trust');
+    throw new HubError('unauthenticated', 'the token is from an issuer that this broker does not trust');
   }
 
   #believe(token: string, issuer: JwtIssuer, done: Done<Principal>): void {
@@ -162,14 +162,14 @@ export class Authenticator {
 }
 
 /**
- * Whether tokens of a kind are required. A tokens file requires them even when it is empty: whoever removes the last
- * token does not mean to admit everybody.
+ * Whether tokens of a kind are required. A tokens file requires them even when it is empty, so that removing the last
+ * token does not open the broker to everyone.
  */
 function areAsked([listed, file]: readonly Tokens[]): boolean {
   return file !== undefined || (listed?.size ?? 0) > 0;
 }
 
-/** The name in a certificate. If there are several of the same kind, the first one counts. */
+/** The name in a certificate. Of several names of the same kind, the first is used. */
 function nameIn({ subject, subjectaltname = '' }: PeerCertificate, part: CertificateName): string {
   const kind = { none: '', cn: '', dns: 'DNS:', uri: 'URI:' }[part];
   const [cn] = [subject.CN].flat();
@@ -184,7 +184,7 @@ function nameIn({ subject, subjectaltname = '' }: PeerCertificate, part: Certifi
 }
 
 /**
- * Refuses to listen on an address that strangers can reach if nothing would stop them.
+ * Refuses to listen on a non-loopback address without authentication.
  *
  * @param host as configured: an address or a name.
  * @param key the configuration key of the host.
@@ -195,22 +195,13 @@ export function guardListen(host: string, key: string, open: boolean): void {
   if (!open || isLoopbackHost(host)) return;
   throw new HubError(
     'invalid',
-    `${key} is ${host === '' ? 'empty, which is every address' : host}: ` +
-      'others could reach the broker, and nothing is asked of them. Do one of these: ' +
-      'set auth.tokens (or auth.tokensFile, or jwt.issuer), so that callers need one; ' +
-      `set ${key} to 127.0.0.1, so that only this machine reaches it; ` +
-      'or set insecure (--insecure), if the network in front of it keeps strangers out.',
+    `${key} is ${host === '' ? 'empty, which means all addresses' : host}: ` +
+      'the broker would be reachable from the network without authentication. Either ' +
+      'set auth.tokens (or auth.tokensFile, or jwt.issuer), to require tokens; ' +
+      `set ${key} to 127.0.0.1, to accept only local connections; ` +
+      'or set insecure (--insecure), if the network is trusted.',
     { field: key },
   );
-}
-
-/**
- * Extracts the bare address from that of a peer, such as `127.0.0.1:1234` or `::1:1234`. Returns undefined
- * if there is none.
- */
-export function addressOfPeer(peer: string): string | undefined {
-  const address = peer.slice(0, Math.max(0, peer.lastIndexOf(':'))).replace(/^\[(.*)\]$/, '$1');
-  return isIP(address) === 0 ? undefined : address;
 }
 
 /** Whether a listener on this host is unreachable from other machines. For callers, see {@link isLocalPeer}. */

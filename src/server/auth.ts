@@ -22,8 +22,7 @@ export interface AuthSetup {
   /** The current namespaces. */
   readonly namespaces: () => Namespaces;
   /**
-   * Sets the function that is called whenever the policy, the tokens or the namespaces have changed, so that sessions
-   * can be checked again.
+   * Sets the listener for changes of the policy, the tokens or the namespaces, so that sessions can be reauthorized.
    */
   watch(rejudge: () => void): void;
   /** Stops watching files. */
@@ -33,8 +32,8 @@ export interface AuthSetup {
 /**
  * Sets up authentication and authorization. Files are reloaded when they change.
  *
- * @throws HubError `invalid` if a file is not valid, or if strangers could connect without the configuration allowing
- *   it.
+ * @throws HubError `invalid` if a file is invalid, or if a port would accept remote callers without authentication and
+ * `insecure` is not set.
  */
 export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
   const { clock, logger, metrics } = parts;

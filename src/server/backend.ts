@@ -5,7 +5,7 @@ import type { LoadReport } from '../cluster/cluster.ts';
 import type { ClusterHandle } from './cluster.ts';
 import { joinCluster } from './cluster.ts';
 import type { Config } from '../config/schema.ts';
-import { LEVEL } from '../api/sessions/session.ts';
+import { FEATURE_LEVEL } from '../wire/feature-level.ts';
 import { DiskStorage, hasLog } from '../log/file/disk.ts';
 import { FileLog } from '../log/file/file-log.ts';
 import { JetStreamLog } from '../log/jetstream/jetstream-log.ts';
@@ -19,7 +19,7 @@ import type { Logger } from '../std/logger.ts';
 import { packageVersion, stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
 import { openSpans } from './tracing.ts';
 
-/** How long to wait at the start for problems that may pass, by error code and field, in milliseconds. */
+/** How long transient errors are retried at startup, by error code and field, in milliseconds. */
 const PATIENCE_MS: Readonly<Record<string, number>> = {
   unavailable: 60_000,
   // NATS servers that have not found each other yet can't provide enough replicas.
@@ -27,9 +27,9 @@ const PATIENCE_MS: Readonly<Record<string, number>> = {
 };
 const AGAIN_MS = 1000;
 
-/** What a broker stands on: its name, its log and its cluster, and the collector of its traces. */
+/** The infrastructure of a broker: its id, log, cluster membership and trace exporter. */
 export interface Backend {
-  /** The id of the broker: its name, and something random. */
+  /** The broker's name with a random suffix. */
   readonly id: string;
   readonly version: string;
   readonly log: Log;
@@ -37,7 +37,7 @@ export interface Backend {
   readonly nats: Connecting;
   /** `undefined` if nothing is traced. */
   readonly traces: TaskTraces | undefined;
-  /** Leaves the cluster, and writes out the log. */
+  /** Leaves the cluster, and flushes the log. */
   close(): Promise<void>;
 }
 
@@ -51,7 +51,7 @@ interface Connecting {
 /**
  * Opens the log and joins the cluster, as configured. Waits if NATS is not ready yet.
  *
- * @param vitals what the broker will tell the others about itself
+ * @param loadReport returns the load that the broker sends with its heartbeats
  */
 export async function openFoundation(
   config: Config,
@@ -68,7 +68,7 @@ export async function openFoundation(
   const nats = { figures: new NatsMetrics(), credentials };
   const log = await withRetry('the log', () => openLog(config, logger, nats), logger);
   open.defer(() => log.close());
-  const joining = { id, version, level: LEVEL, vitals };
+  const joining = { id, version, level: FEATURE_LEVEL, vitals };
   const meeting = await withRetry('the cluster', () => joinCluster(config, joining, logger, nats), logger);
   open.defer(() => meeting.close());
   const { taskTypes } = config.metrics;
@@ -78,7 +78,7 @@ export async function openFoundation(
   return { id, version, log, meeting, nats, traces, close: () => closing.disposeAsync() };
 }
 
-/** Retries for a while: NATS servers that start together with the broker need time to elect a leader. */
+/** Retries transient errors, because NATS servers that start together with the broker need time to elect a leader. */
 async function withRetry<T>(what: string, open: () => Promise<T>, logger: Logger): Promise<T> {
   const passed = stopwatch();
   for (;;) {
@@ -105,7 +105,7 @@ async function openLog(
     if (hasLog(data.dir)) {
       logger.warn(
         { folder: data.dir },
-        'a broker kept its tasks in this folder, and they are not here: `agenthub import` moves them; then delete the folder',
+        'this folder has a file log whose tasks are not in JetStream; move them with `agenthub import`, then delete the folder',
       );
     }
     return await JetStreamLog.open({

@@ -30,7 +30,7 @@ export interface MemberInfo {
 }
 
 /**
- * Joins the cluster of the configuration: over NATS if the log is there, otherwise a cluster of one.
+ * Joins the configured cluster: over NATS with a JetStream log, otherwise a local cluster of one broker.
  *
  * @throws HubError as `NatsBus.open` and `NatsStore.open` do.
  */

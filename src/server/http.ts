@@ -1,6 +1,8 @@
 import type { Config } from '../config/schema.ts';
 import type { AccessControl } from '../auth/access-control.ts';
-import type { HttpParts, HttpSubject } from '../transport/http/server.ts';
+import type { OpsTarget } from '../api/admin/ops-target.ts';
+import { OpsApi } from '../api/ops.ts';
+import { healthRoutes, opsRoutes } from '../frontend/ops/routes.ts';
 import { HttpServer } from '../transport/http/server.ts';
 import type { TlsSource } from '../transport/tls/reloader.ts';
 import { CertificateReloader } from '../transport/tls/reloader.ts';
@@ -8,9 +10,9 @@ import type { Metrics } from '../obs/metrics.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
 import { connectionsWithin, systemClock, systemRandom } from '../std/system.ts';
 
-/** What the HTTP ports need. */
+/** The dependencies of the HTTP ports. */
 export interface HttpPortsParts {
-  readonly subject: HttpSubject;
+  readonly subject: OpsTarget;
   readonly logger: Logger;
   readonly access: AccessControl;
   readonly tls: TlsSource | undefined;
@@ -34,31 +36,37 @@ export interface HttpPorts {
  */
 export async function openHttp(config: Config, given: HttpPortsParts): Promise<HttpPorts> {
   const { subject, logger, access, tls, threshold } = given;
-  const parts: HttpParts = {
-    ...subject,
-    clock: systemClock,
-    logger,
+  const ops = new OpsApi({
+    target: subject,
     access,
-    publicMetrics: config.metrics.public,
+    logger,
     threshold,
-    newId: () => systemRandom.token(8),
-  };
+    publicMetrics: config.metrics.public,
+  });
+  const routes = opsRoutes(ops);
+  const parts = { clock: systemClock, logger, newId: () => systemRandom.token(8) };
   const { privatePort, privateHost } = config.http;
   const options = {
     ...config.http,
     tls,
     maxConnections: connectionsWithin(1 / 8, config.http.maxConnections),
   };
-  const http = new HttpServer(parts, { ...options, publicOnly: privatePort !== undefined });
+  const http = new HttpServer(
+    { ...parts, routes: privatePort === undefined ? routes : healthRoutes(ops) },
+    options,
+  );
   const inside =
     privatePort === undefined
       ? undefined
-      : new HttpServer(parts, {
-          ...options,
-          key: 'http.privatePort',
-          host: privateHost,
-          port: privatePort,
-        });
+      : new HttpServer(
+          { ...parts, routes },
+          {
+            ...options,
+            key: 'http.privatePort',
+            host: privateHost,
+            port: privatePort,
+          },
+        );
   const httpPort = await http.listen();
   const privateHttpPort = await inside?.listen().catch(async (error: unknown) => {
     await http.close();

@@ -3,7 +3,7 @@ import { SessionBalancer } from '../broker/session-balancer.ts';
 import type { Config } from '../config/schema.ts';
 import { accessWarnings } from '../auth/warnings.ts';
 import { logInternalErrors } from '../obs/internal-errors.ts';
-import type { HttpSubject } from '../transport/http/server.ts';
+import type { OpsTarget } from '../api/admin/ops-target.ts';
 import { changePlacement, placementOf } from '../api/admin/placement.ts';
 import type { GrpcServer } from '../transport/grpc/server.ts';
 import { BrokerStatus } from '../api/admin/status.ts';
@@ -16,7 +16,6 @@ import { createAuth } from './auth.ts';
 import type { Backend } from './backend.ts';
 import { openFoundation } from './backend.ts';
 import { gauges } from './gauges.ts';
-import type { SharedPortOptions } from './grpc.ts';
 import { createGrpc } from './grpc.ts';
 import { openHttp, watchCertificates } from './http.ts';
 import { Exposition } from '../obs/exposition.ts';
@@ -29,16 +28,19 @@ import type { HubError } from '../std/errors.ts';
 import type { Logger, LogThreshold } from '../std/logger.ts';
 import { stopwatch, systemClock as clock, systemRandom as random } from '../std/system.ts';
 import { setV8Flags } from './v8-flags.ts';
+import { Api } from '../api/api.ts';
+import type { PodOptions } from '../api/admin/drain.ts';
+import type { SessionSettings } from '../api/sessions/session.ts';
 
-/** Interval between the records of busy owners, in milliseconds. */
+/** The group commit window of busy owners, in milliseconds. */
 const TICK_MS = 2;
-/** How often to check for silent sessions and note latencies, in milliseconds at most. */
+/** The maximum interval of heartbeat checks and latency samples, in milliseconds. */
 const ROUND_MS = 3000;
 /** How often a stopping broker checks whether its leases are settled, in milliseconds. */
 const STOP_CHECK_MS = 20;
 /**
- * How long a stopping broker waits for the next of its leases to be settled, in milliseconds. Handlers that take longer go
- * on without it; those that wait for other agents would wait in vain, as it delivers nothing any more.
+ * How long a stopping broker waits for the next settlement, in milliseconds. Slower handlers continue without the
+ * broker. Handlers that wait for other agents could not finish anyway, because a stopping broker delivers nothing.
  */
 const SETTLING_MS = 3_000;
 /** A broker with this many agents, or this many tasks per second, counts as full. */
@@ -52,22 +54,28 @@ export interface RunningServer {
   /** Port for everything except health, if it is a separate one. */
   readonly privateHttpPort?: number;
   readonly broker: Broker;
-  /** Resolves with an error if the broker can't go on. */
+  /** Resolves with the error if the broker fails fatally. */
   readonly failed: Promise<HubError>;
   /**
-   * Stops gracefully: accepts nothing new, tells sessions to go, waits while they settle their leases (at most
-   * `stop.deadlineMs`), and writes out the log.
+   * Stops gracefully: refuses new work, tells sessions to reconnect, waits up to `stop.deadlineMs` for their
+   * settlements, and flushes the log.
    */
   stop(): Promise<void>;
 }
 
 /** A broker without HTTP ports. */
 export interface BrokerProcess extends Omit<RunningServer, 'httpPort' | 'privateHttpPort'> {
-  /** What HTTP ports can serve. */
-  readonly subject: HttpSubject;
+  /** What the HTTP ports report on and control. */
+  readonly subject: OpsTarget;
   /** Authentication and authorization. */
   readonly entrance: AuthSetup;
   readonly tls: CertificateReloader | undefined;
+}
+
+/** Options of a broker that shares its gRPC port with other processes. */
+export interface SharedPortOptions extends PodOptions {
+  /** An additional port at which clients reach this particular broker. */
+  readonly ownPort?: number | undefined;
 }
 
 /** Starts a broker with its gRPC and HTTP ports. @param threshold log level, which can be changed over HTTP */
@@ -103,7 +111,7 @@ export async function startBroker(
 ): Promise<BrokerProcess> {
   setV8Flags();
   const config = fitted(wanted);
-  // What is open is closed in reverse order: now if the broker can't start, otherwise when it stops.
+  // Resources are closed in reverse order: at once if the start fails, otherwise on stop.
   await using open = new AsyncDisposableStack();
   open.defer(logInternalErrors(clock, logger));
   const { taskTypes, namespaces: mostNamespaces } = config.metrics;
@@ -144,10 +152,23 @@ export async function startBroker(
     drainMs: config.stop.deadlineMs,
   });
   const latencies = new RecentLatencies(clock, metrics);
-  const parts = { broker, version, status, tenants, latencies, access, logger, tls };
-  const grpc = createGrpc(config, parts, sharing);
+  const api = new Api({
+    broker,
+    access,
+    status,
+    latencies,
+    clock,
+    random,
+    logger,
+    namespaceQuotas: tenants,
+    limits: config.limits,
+    settings: sessionSettings(config, version),
+    logKind: config.data.log,
+    pod: sharing,
+  });
+  const grpc = createGrpc(config, { api, metrics, logger, tls, ownPort: sharing.ownPort });
 
-  // Only now, because other brokers may call its services as soon as it serves.
+  // Start after the API has registered its RPCs, because other brokers may call them at once.
   await new Promise<void>((resolve, reject) => {
     void failed.then(reject);
     broker.start(resolve);
@@ -155,7 +176,7 @@ export async function startBroker(
   const rounds = startHousekeeping(config, broker, latencies);
   tls?.start();
   nats.credentials?.watch(clock, logger);
-  // It is a member of its cluster by now: without leaving, others would wait for its shards.
+  // The broker has joined its cluster, and must leave it even if listening fails, or others would wait for its shards.
   open.defer(() => shutDown(broker, grpc, rounds, config.stop.deadlineMs));
   const grpcPort = await grpc.listen();
 
@@ -186,8 +207,8 @@ export async function startBroker(
 }
 
 /**
- * No larger tasks than the log surely takes when it is empty. It would refuse them as if it were full, and clients would
- * try again for ever. A quarter, because it can't yet free what was written last.
+ * Limits tasks to a size that an empty log always accepts. The log would refuse a larger task as if it were full, and
+ * clients would retry forever. The limit is a quarter of the log, because the newest records can't be freed yet.
  */
 function fitted(config: Config): Config {
   const { data, nats, limits } = config;
@@ -196,7 +217,22 @@ function fitted(config: Config): Config {
   return { ...config, limits: { ...limits, taskBytes } };
 }
 
-/** What {@link createBroker} needs besides the configuration. */
+function sessionSettings({ session, limits, grpc }: Config, version: string): SessionSettings {
+  return {
+    version,
+    heartbeatMs: session.heartbeatMs,
+    timeoutMs: session.timeoutMs,
+    graceMs: session.graceMs,
+    maxWindow: limits.window,
+    maxAttachments: limits.attachmentsPerSession,
+    maxAgents: limits.agentsPerSession,
+    frameBytes: grpc.maxMessageBytes,
+    taskBytes: limits.taskBytes,
+    batchTasks: limits.batchTasks,
+  };
+}
+
+/** The dependencies of {@link createBroker}. */
 interface BrokerParts {
   readonly foundation: Backend;
   readonly metrics: Metrics;
@@ -238,8 +274,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
   return broker;
 }
 
-/** What the HTTP ports serve. */
-function subjectOf(broker: Broker, status: BrokerStatus, metrics: Exposition): HttpSubject {
+function subjectOf(broker: Broker, status: BrokerStatus, metrics: Exposition): OpsTarget {
   return {
     health: () => status.health(),
     metrics,
@@ -253,8 +288,8 @@ function subjectOf(broker: Broker, status: BrokerStatus, metrics: Exposition): H
 }
 
 /**
- * Regularly notes latencies, closes silent sessions, and sends others to the brokers that serve them best. Returns a
- * function that ends this.
+ * Periodically samples latencies, closes sessions without heartbeats, and balances sessions. Returns a function that
+ * stops the timer.
  */
 function startHousekeeping(
   { cluster, session: { heartbeatMs } }: Config,
@@ -277,8 +312,8 @@ function startHousekeeping(
 }
 
 /**
- * Lets sessions settle what they hold, as long as they do, and other brokers take over the shards, until all is done or
- * `deadlineMs` have passed. Then closes all connections.
+ * Waits until other brokers have taken over the shards and sessions have stopped settling leases, or until `deadlineMs`
+ * has passed. Then closes all connections.
  */
 async function shutDown(
   broker: Broker,

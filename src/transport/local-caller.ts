@@ -30,7 +30,7 @@ LOCALHOST.addAddress('::1', 'ipv6');
  * sidecar forwards remote callers from 127.0.0.6.
  */
 export function isLocalPeer(address: string): boolean {
-  // This runs for every call, and the list takes a microsecond.
+  // This runs for every call, and a BlockList lookup takes a microsecond.
   return address === '127.0.0.1' || (isIP(address) === 6 && LOCALHOST.check(address, 'ipv6'));
 }
 
@@ -41,4 +41,10 @@ export function isLocalPeer(address: string): boolean {
  */
 export function isProxied(hasHeader: (name: string) => boolean): boolean {
   return PROXY_HEADERS.some(hasHeader);
+}
+
+/** The IP address in a gRPC peer such as `127.0.0.1:1234` or `::1:1234`, or `undefined` if there is none. */
+export function addressOfPeer(peer: string): string | undefined {
+  const address = peer.slice(0, Math.max(0, peer.lastIndexOf(':'))).replace(/^\[(.*)\]$/, '$1');
+  return isIP(address) === 0 ? undefined : address;
 }

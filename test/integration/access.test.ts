@@ -12,81 +12,108 @@ import { EventBus, TaskStatus } from '../../src/wire/gen/eventbus/eventbus_pb.ts
 import { pathOf } from '../../src/wire/native/service.ts';
 import { Agent } from '../support/agent.ts';
 import { TestBroker } from '../support/broker.ts';
+import { Client as McpClient, InMemoryTransport } from '@modelcontextprotocol/client';
+import type { Hub } from '../../src/client/index.ts';
+import { connect } from '../../src/client/index.ts';
+import { McpTasks } from '../../src/frontend/mcp/tasks.ts';
+import type { McpOptions } from '../../src/frontend/mcp/tools.ts';
+import { mcpServer } from '../../src/frontend/mcp/tools.ts';
+import { systemClock } from '../../src/std/system.ts';
 
 /**
- * Who gets what: every rpc and every route, for every kind of caller. `right` may be the agent `mine`, and administer
- * by a rule; `other` is an agent of its own. `tenant` may be the agent `mine` of its own namespace, and administer by a
- * rule; `boss` shows the token of an administrator of that namespace; `stray` is `other`, and names that namespace.
+ * The outcome of every operation of every front end, for every kind of caller. A new front end adds its rows here.
  *
- * out: who are you? no: you may not. yes: it is done, or refused for a reason that has nothing to do with the caller.
+ * Callers:
+ * - `none`, `wrong`, `expired`: no token, an unknown token, an expired JWT.
+ * - `other`: may act only as another agent.
+ * - `allowed`: a policy rule lets it act as the agent `mine`, and administer.
+ * - `admin`: has an admin token.
+ * - `tenant`, `tenantAdmin`: like `allowed` and `admin`, in the namespace `acme`.
+ * - `foreign`: is `other`, and names the namespace `acme`.
+ * - `overQuota`: like `tenant`, in a namespace whose limits are all 0.
+ *
+ * Outcomes: 401 unauthenticated, 403 permission denied, 429 quota exhausted. `ok` is a success, or an error that does
+ * not depend on the caller.
  */
-const CALLERS = ['none', 'wrong', 'expired', 'other', 'right', 'admin', 'tenant', 'boss', 'stray'] as const;
 const TABLE = `
-                                                        none  wrong  expired  other  right  admin  tenant  boss  stray
-/agenthub.v1.Broker/Connect (attach mine)               out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Broker/Publish (to mine)                   out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Broker/GetTask (in mine)                   out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Broker/CancelTask (in mine)                out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Broker/ListTasks (in mine)                 out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Broker/WatchTasks (in mine)                out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Broker/Locate (mine)                       out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Broker/DescribeCluster                     out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Admin/ListMailboxes                        out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Admin/ListAgents                           out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Admin/ReplayDeadLetters (of mine)          out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Admin/PurgeMailbox (dead letters of mine)  out   out    out      no     yes    yes  yes     yes   no
-/agenthub.v1.Admin/ImportTasks                          out   out    out      no     yes    yes  no      no    no
-/agenthub.v1.Admin/ListShards                           out   out    out      no     yes    yes  no      no    no
-/agenthub.v1.Admin/MoveShard                            out   out    out      no     yes    yes  no      no    no
-/agenthub.v1.Admin/UnpinShard                           out   out    out      no     yes    yes  no      no    no
-/agenthub.v1.Admin/GetPlacement                         out   out    out      no     yes    yes  no      no    no
-/agenthub.v1.Admin/SetPlacement                         out   out    out      no     yes    yes  no      no    no
-/agenthub.v1.Admin/Drain                                out   out    out      no     yes    yes  no      no    no
-/agenthub.v1.Admin/Stats                                out   out    out      no     yes    yes  yes     yes   no
-/eventbus.EventBus/PublishTask (to mine)                out   out    out      no     yes    yes  yes     yes   no
-/eventbus.EventBus/PublishTaskResult (as mine)          out   out    out      no     yes    yes  yes     yes   no
-/eventbus.EventBus/PublishTaskProgress (as mine)        out   out    out      no     yes    yes  yes     yes   no
-/eventbus.EventBus/SubscribeToTasks (of mine)           out   out    out      no     yes    yes  yes     yes   no
-/eventbus.EventBus/SubscribeToTaskResults (of mine)     out   out    out      no     yes    yes  yes     yes   no
-/eventbus.EventBus/SubscribeToTaskProgress (of mine)    out   out    out      no     yes    yes  yes     yes   no
-/grpc.health.v1.Health/Check                            yes   yes    yes      yes    yes    yes  yes     yes   yes
-/grpc.health.v1.Health/Watch                            yes   yes    yes      yes    yes    yes  yes     yes   yes
-/grpc.health.v1.Health/List                             yes   yes    yes      yes    yes    yes  yes     yes   yes
-/grpc.reflection.v1.ServerReflection/ServerReflectionInfo       yes  yes  yes  yes  yes  yes  yes     yes   yes
-/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo  yes  yes  yes  yes  yes  yes  yes     yes   yes
-GET /healthz                                            yes   yes    yes      yes    yes    yes  yes     yes   yes
-GET /readyz                                             yes   yes    yes      yes    yes    yes  yes     yes   yes
-GET /health                                             yes   yes    yes      yes    yes    yes  yes     yes   yes
-GET /ready                                              yes   yes    yes      yes    yes    yes  yes     yes   yes
-GET /metrics                                            out   out    out      no     yes    yes  no      no    no
-GET /capacity                                           out   out    out      no     yes    yes  no      no    no
-GET /placement                                          out   out    out      no     yes    yes  no      no    no
-PUT /placement                                          out   out    out      no     yes    yes  no      no    no
-GET /log-level                                          out   out    out      no     yes    yes  no      no    no
-PUT /log-level                                          out   out    out      no     yes    yes  no      no    no
-GET /drain                                              out   out    out      no     yes    yes  no      no    no
-POST /drain                                             out   out    out      no     yes    yes  no      no    no
-DELETE /drain                                           out   out    out      no     yes    yes  no      no    no
+                                                        none  wrong  expired  other  allowed  admin  tenant  tenantAdmin  foreign  overQuota
+/agenthub.v1.Broker/Connect (attach mine)               401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.v1.Broker/Publish (to mine)                   401   401    401      403    ok       ok     ok      ok           403      429
+/agenthub.v1.Broker/GetTask (in mine)                   401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/CancelTask (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/ListTasks (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/WatchTasks (in mine)                401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/Locate (mine)                       401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Broker/DescribeCluster                     401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/ListMailboxes                        401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/ListAgents                           401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/ReplayDeadLetters (of mine)          401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/PurgeMailbox (dead letters of mine)  401   401    401      403    ok       ok     ok      ok           403      ok
+/agenthub.v1.Admin/ImportTasks                          401   401    401      403    ok       ok     403     403          403      403
+/agenthub.v1.Admin/ListShards                           401   401    401      403    ok       ok     403     403          403      403
+/agenthub.v1.Admin/MoveShard                            401   401    401      403    ok       ok     403     403          403      403
+/agenthub.v1.Admin/UnpinShard                           401   401    401      403    ok       ok     403     403          403      403
+/agenthub.v1.Admin/GetPlacement                         401   401    401      403    ok       ok     403     403          403      403
+/agenthub.v1.Admin/SetPlacement                         401   401    401      403    ok       ok     403     403          403      403
+/agenthub.v1.Admin/Drain                                401   401    401      403    ok       ok     403     403          403      403
+/agenthub.v1.Admin/Stats                                401   401    401      403    ok       ok     ok      ok           403      ok
+/eventbus.EventBus/PublishTask (to mine)                401   401    401      403    ok       ok     ok      ok           403      429
+/eventbus.EventBus/PublishTaskResult (as mine)          401   401    401      403    ok       ok     ok      ok           403      ok
+/eventbus.EventBus/PublishTaskProgress (as mine)        401   401    401      403    ok       ok     ok      ok           403      ok
+/eventbus.EventBus/SubscribeToTasks (of mine)           401   401    401      403    ok       ok     ok      ok           403      429
+/eventbus.EventBus/SubscribeToTaskResults (of mine)     401   401    401      403    ok       ok     ok      ok           403      429
+/eventbus.EventBus/SubscribeToTaskProgress (of mine)    401   401    401      403    ok       ok     ok      ok           403      429
+/grpc.health.v1.Health/Check                            ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+/grpc.health.v1.Health/Watch                            ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+/grpc.health.v1.Health/List                             ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+/grpc.reflection.v1.ServerReflection/ServerReflectionInfo  ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo  ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+GET /healthz                                            ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+GET /readyz                                             ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+GET /health                                             ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+GET /ready                                              ok    ok     ok       ok     ok       ok     ok      ok           ok       ok
+GET /metrics                                            401   401    401      403    ok       ok     403     403          403      403
+GET /capacity                                           401   401    401      403    ok       ok     403     403          403      403
+GET /placement                                          401   401    401      403    ok       ok     403     403          403      403
+PUT /placement                                          401   401    401      403    ok       ok     403     403          403      403
+GET /log-level                                          401   401    401      403    ok       ok     403     403          403      403
+PUT /log-level                                          401   401    401      403    ok       ok     403     403          403      403
+GET /drain                                              401   401    401      403    ok       ok     403     403          403      403
+POST /drain                                             401   401    401      403    ok       ok     403     403          403      403
+DELETE /drain                                           401   401    401      403    ok       ok     403     403          403      403
+MCP list_agents                                         401   401    401      403    ok       ok     ok      ok           403      429
+MCP list_tasks (of mine)                                401   401    401      403    ok       ok     ok      ok           403      429
+MCP ask_agent (to mine)                                 401   401    401      403    ok       ok     ok      ok           403      429
+MCP get_result (from mine)                              401   401    401      403    ok       ok     ok      ok           403      429
+MCP repeat_task (to mine)                               401   401    401      403    ok       ok     ok      ok           403      429
+MCP cancel_task (in mine)                               401   401    401      403    ok       ok     ok      ok           403      429
 `;
+const CALLERS = TABLE.trim().split('\n')[0]!.split(/\s+/);
 
-const RIGHT = 'token-of-the-right-one';
+const ALLOWED = 'token-of-the-right-one';
 const OTHER = 'token-of-some-other';
 const ADMIN = 'token-of-the-admin';
 const TENANT = 'token-of-a-tenant';
-const BOSS = 'token-of-its-boss';
-/** Shown by `stray`, with the namespace that it wants. */
-const STRAY = `${OTHER} acme`;
+const TENANT_ADMIN = 'token-of-its-boss';
+/** A token, followed by the namespace that the call names. */
+const FOREIGN = `${OTHER} acme`;
+const OVER_QUOTA = 'token-without-quota';
 const ISSUER = 'https://id.example.org';
 
 const POLICY = `
 rules:
   - { who: ['token:right'], be: [mine], publish: [mine], admin: ['*'] }
-  - { who: ['token:tenant'], be: [mine], publish: ['*'], admin: ['*'] }
+  - { who: ['token:tenant', 'token:spent'], be: [mine], publish: ['*'], admin: ['*'] }
   - { who: ['token:other', 'jwt:*'], be: [theirs], publish: [theirs], work: ['type:theirs'] }
 `;
 
-type Word = 'out' | 'no' | 'yes';
-type Call = (token: string | undefined) => Promise<Word>;
+const NAMESPACES = `
+namespaces:
+  - { name: spent, limits: { sessions: 0, agents: 0, tasksPerSecond: 0 } }
+`;
+
+type Outcome = '401' | '403' | '429' | 'ok';
+type Call = (token: string | undefined) => Promise<Outcome>;
 
 interface Row {
   /** The path of an rpc, or method and path of a route. */
@@ -105,6 +132,7 @@ const rows = TABLE.trim()
 let dir: string;
 let hub: TestBroker;
 let expired: string;
+const connections = new Map<string | undefined, Promise<Hub>>();
 
 beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'agenthub-access-'));
@@ -122,21 +150,26 @@ beforeAll(async () => {
   hub = new TestBroker({
     jwt: { issuer: ISSUER, jwks: file('keys.json', JSON.stringify({ keys: [await exportJWK(publicKey)] })) },
     auth: {
-      tokensFile: file('tokens', `${RIGHT} right\n${OTHER} other\n${TENANT} tenant namespace=acme\n`),
+      tokensFile: file(
+        'tokens',
+        `${ALLOWED} right\n${OTHER} other\n${TENANT} tenant namespace=acme\n${OVER_QUOTA} spent namespace=spent\n`,
+      ),
       adminTokens: ADMIN,
-      adminTokensFile: file('admins', `${BOSS} boss namespace=acme\n`),
+      adminTokensFile: file('admins', `${TENANT_ADMIN} boss namespace=acme\n`),
       policyFile: file('policy.yaml', POLICY),
+      namespacesFile: file('namespaces.yaml', NAMESPACES),
     },
   });
   await hub.start();
 });
 
 afterAll(async () => {
+  await Promise.allSettled(connections.values().map(async (connection) => (await connection).close()));
   await hub.remove();
   rmSync(dir, { recursive: true, force: true });
 });
 
-describe('the table', () => {
+describe('the access table', () => {
   test('has a row for every rpc', async () => {
     const files = globSync('src/wire/gen/**/*_pb.ts', { cwd: join(import.meta.dirname, '../..') });
     const modules = await Promise.all(
@@ -161,15 +194,33 @@ describe('the table', () => {
         return allow.map((method) => `${method} ${path}`);
       }),
     );
-    const known = rows.map((row) => row.of).filter((of) => !of.startsWith('/'));
+    const known = rows.map((row) => row.of).filter((of) => /^[A-Z]+ \//.test(of));
     expect(routes.flat().sort()).toEqual([...known].sort());
+  });
+
+  test('has a row for every MCP tool', async () => {
+    await using app = await mcpClient(() => Promise.reject(new Error('no tool is called')));
+    const { tools } = await app.listTools();
+    const known = rows.map((row) => row.of).filter((of) => of.startsWith('MCP '));
+    expect(tools.map(({ name }) => `MCP ${name}`).sort()).toEqual(known.sort());
   });
 });
 
 test.each(rows)('$of', async ({ of, expected }) => {
   const call = CALLS[of] ?? (/^[A-Z]+ /.test(of) ? http(of) : undefined);
-  if (!call) throw new Error(`nobody knows how to call ${of}`);
-  const tokens = [undefined, 'nobody-has-this-token', expired, OTHER, RIGHT, ADMIN, TENANT, BOSS, STRAY];
+  if (!call) throw new Error(`CALLS has no entry for ${of}`);
+  const tokens = [
+    undefined,
+    'nobody-has-this-token',
+    expired,
+    OTHER,
+    ALLOWED,
+    ADMIN,
+    TENANT,
+    TENANT_ADMIN,
+    FOREIGN,
+    OVER_QUOTA,
+  ];
   const answers: string[] = [];
   for (const token of tokens) answers.push(await call(token));
   expect(Object.fromEntries(CALLERS.map((caller, at) => [caller, answers[at]]))).toEqual(
@@ -177,7 +228,7 @@ test.each(rows)('$of', async ({ of, expected }) => {
   );
 });
 
-test('with a port of their own, figures and drains are answered there, and health everywhere', async () => {
+test('with a private port, only the health checks are also served on the public port', async () => {
   const split = new TestBroker({ http: { privatePort: 0 } });
   await split.start();
   try {
@@ -200,7 +251,7 @@ test('with a port of their own, figures and drains are answered there, and healt
 const task = { to: 'mine', requester: 'mine' };
 const message = { taskId: 'seed', taskType: 'a', requesterAgentId: 'mine', responderAgentId: 'mine' };
 
-/** How each rpc is called, by its path. */
+/** How each RPC and MCP tool is called. */
 const CALLS: Readonly<Record<string, Call>> = {
   [pathOf(Broker.method.connect)]: async (token) => {
     const { authorization, ...more } = headers(token);
@@ -213,14 +264,14 @@ const CALLS: Readonly<Record<string, Call>> = {
     );
     const code = await Promise.race([ended, attached]);
     agent.hangUp();
-    return word(code);
+    return outcomeOf(code);
   },
   [pathOf(Broker.method.publish)]: async (token) => {
     try {
       const { ack } = await hub.call(Broker.method.publish, { tasks: [task] }, headers(token));
-      return word(ack?.refused[0]?.code ?? 0);
+      return outcomeOf(ack?.refused[0]?.code ?? 0);
     } catch (error) {
-      return word((error as { code: number }).code);
+      return outcomeOf((error as { code: number }).code);
     }
   },
   ...unary(Broker.method.getTask, { taskId: 'any', mailbox: 'mine' }),
@@ -249,12 +300,58 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...stream(EventBus.method.subscribeToTasks, { agentId: 'mine' }),
   ...stream(EventBus.method.subscribeToTaskResults, { requesterAgentId: 'mine' }),
   ...stream(EventBus.method.subscribeToTaskProgress, { requesterAgentId: 'mine' }),
-  ...foreign('/grpc.health.v1.Health/Check'),
-  ...foreign('/grpc.health.v1.Health/Watch'),
-  ...foreign('/grpc.health.v1.Health/List'),
-  ...foreign('/grpc.reflection.v1.ServerReflection/ServerReflectionInfo'),
-  ...foreign('/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo'),
+  ...standard('/grpc.health.v1.Health/Check'),
+  ...standard('/grpc.health.v1.Health/Watch'),
+  ...standard('/grpc.health.v1.Health/List'),
+  ...standard('/grpc.reflection.v1.ServerReflection/ServerReflectionInfo'),
+  ...standard('/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo'),
+  ...tool('list_agents', {}),
+  ...tool('list_tasks', { agent: 'mine' }),
+  ...tool('ask_agent', { agent: 'mine', task: 'think' }),
+  ...tool('get_result', { agent: 'mine', task_id: 'any' }),
+  ...tool('repeat_task', {
+    agent: 'mine',
+    task: 'think',
+    task_id: 'yearly',
+    cron: '0 0 1 1 *',
+    time_zone: 'UTC',
+  }),
+  // The hexadecimal suffix of an id names the mailbox.
+  ...tool('cancel_task', { task_id: `${'0'.repeat(16)}_${Buffer.from('mine').toString('hex')}` }),
 };
+
+/** An MCP tool reports an error only as text. */
+function tool(name: string, args: Record<string, unknown>): Readonly<Record<string, Call>> {
+  return {
+    [`MCP ${name}`]: async (credentials) => {
+      await using app = await mcpClient(() => connectionOf(credentials));
+      const { content } = await app.callTool({ name, arguments: args });
+      const text = JSON.stringify(content);
+      if (/token:\w+ may not|not allowed/.test(text)) return '403';
+      if (/sessions already/.test(text)) return '429';
+      return /token/.test(text) ? '401' : 'ok';
+    },
+  };
+}
+
+/** The SDK connection of a caller, which all MCP rows share. */
+function connectionOf(credentials: string | undefined): Promise<Hub> {
+  const [token, namespace] = credentials?.split(' ') ?? [];
+  const address = `127.0.0.1:${hub.embedded.grpcPort}`;
+  const agent = token === OTHER ? 'theirs' : 'mine';
+  return connections.getOrInsertComputed(credentials, () =>
+    connect({ address, agent, token, namespace, env: {}, logger: false, connectTimeoutMs: 5000 }),
+  );
+}
+
+async function mcpClient(connection: McpOptions['connection']): Promise<McpClient & AsyncDisposable> {
+  const clock = systemClock;
+  const server = mcpServer({ connection, tasks: new McpTasks(clock), clock, version: '1', waitMs: 500 });
+  const [near, far] = InMemoryTransport.createLinkedPair();
+  const client = new McpClient({ name: 'test', version: '1' });
+  await Promise.all([server.connect(far), client.connect(near)]);
+  return Object.assign(client, { [Symbol.asyncDispose]: () => client.close() });
+}
 
 function unary<Method extends DescMethod & { methodKind: 'unary' }>(
   method: Method,
@@ -263,13 +360,13 @@ function unary<Method extends DescMethod & { methodKind: 'unary' }>(
   return {
     [pathOf(method)]: (token) =>
       hub.call(method, request, headers(token)).then(
-        () => 'yes',
-        (error: unknown) => word((error as { code: number }).code),
+        () => 'ok',
+        (error: unknown) => outcomeOf((error as { code: number }).code),
       ),
   };
 }
 
-/** A stream counts as let in when the broker has a session for it. */
+/** A stream counts as accepted when the broker has a session for it. */
 function stream<Method extends DescMethod & { methodKind: 'server_streaming' }>(
   method: Method,
   request: MessageInitShape<Method['input']>,
@@ -284,13 +381,13 @@ function stream<Method extends DescMethod & { methodKind: 'server_streaming' }>(
       while (code === undefined && sessions.size === idle) await turn();
       subscription.cancel();
       while (sessions.size > idle) await turn();
-      return word(code ?? 0);
+      return outcomeOf(code ?? 0);
     },
   };
 }
 
-/** A method of a service that is not ours, with an empty request. */
-function foreign(path: string): Readonly<Record<string, Call>> {
+/** Calls a method of a standard gRPC service with an empty request. */
+function standard(path: string): Readonly<Record<string, Call>> {
   return {
     [path]: (token) =>
       new Promise((resolve) => {
@@ -304,10 +401,10 @@ function foreign(path: string): Readonly<Record<string, Call>> {
         );
         call.on('data', () => {
           call.cancel();
-          resolve('yes');
+          resolve('ok');
         });
         call.on('error', () => {});
-        call.on('status', ({ code }) => resolve(word(code)));
+        call.on('status', ({ code }) => resolve(outcomeOf(code)));
         if (path.includes('Health')) call.write(Buffer.alloc(0));
         call.end();
       }),
@@ -318,8 +415,8 @@ function http(of: string): Call {
   return async (token) => {
     const [method = '', path = ''] = of.split(' ');
     const { status } = await ask(method, path, token);
-    if (status === 401) return 'out';
-    return status === 403 ? 'no' : 'yes';
+    if (status === 401) return '401';
+    return status === 403 ? '403' : 'ok';
   };
 }
 
@@ -352,9 +449,10 @@ function headers(token: string | undefined): Record<string, string> {
   return { authorization: `Bearer ${shown}`, ...more };
 }
 
-function word(code: number): Word {
-  if (code === 16) return 'out';
-  return code === 7 ? 'no' : 'yes';
+function outcomeOf(code: number): Outcome {
+  if (code === 16) return '401';
+  if (code === 8) return '429';
+  return code === 7 ? '403' : 'ok';
 }
 
 function turn(): Promise<void> {

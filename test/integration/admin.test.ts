@@ -39,7 +39,7 @@ function numbered(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, index) => `${prefix}${String(index).padStart(3, '0')}`);
 }
 
-/** Has tasks fail for good, so that they are dead letters of the mailbox. */
+/** Fails tasks permanently, so that they become dead letters of the mailbox. */
 async function deadLetters(broker: TestBroker, mailbox: string, ids: readonly string[]): Promise<void> {
   const agent = await Agent.connect(broker);
   await agent.attach(1, mailbox, { window: 1000 });
@@ -52,7 +52,7 @@ async function deadLetters(broker: TestBroker, mailbox: string, ids: readonly st
 }
 
 describe('mailboxes', () => {
-  test('are listed with what they hold and who serves them', async () => {
+  test('mailboxes are listed with their contents and attachments', async () => {
     const broker = await hub.start();
     const worker = await Agent.connect(broker);
     await worker.attach(1, 'busy', { window: 2 });
@@ -90,7 +90,7 @@ describe('mailboxes', () => {
     expect(await view('nobody')).toBeUndefined();
   });
 
-  test('come in pages, each exactly once', async () => {
+  test('the pages list each mailbox exactly once', async () => {
     const broker = await hub.start();
     const names = numbered('agent-', 250);
     await publish(broker, ...names.map((to) => ({ to })), { to: 'other' });
@@ -109,8 +109,8 @@ describe('mailboxes', () => {
 
   test.each([
     [{ pageSize: 1001 }, 'page_size must be at most 1000'],
-    [{ pageToken: '!' }, 'page_token is not one of this broker'],
-  ])('are not listed for %o', async (request, details) => {
+    [{ pageToken: '!' }, 'page_token is invalid'],
+  ])('the request %o is refused', async (request, details) => {
     const broker = await hub.start();
     for (const list of [method.listMailboxes, method.listAgents]) {
       expect(await failure(broker.call<typeof list>(list, request))).toMatchObject({ code: 3, details });
@@ -119,7 +119,7 @@ describe('mailboxes', () => {
 });
 
 describe('agents', () => {
-  test('are listed with their sessions, those of the event bus too', async () => {
+  test('agents are listed with their sessions, including event bus streams', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker, { client: 'test/1' });
     await agent.attach(1, 'planner', { window: 7, types: ['plan'] });
@@ -148,7 +148,7 @@ describe('agents', () => {
     expect(some.map(({ mailbox }) => mailbox)).toEqual(['planner']);
   });
 
-  test('come in pages, each exactly once', async () => {
+  test('the pages list each agent exactly once', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     const names = numbered('agent-', 120);
@@ -161,7 +161,7 @@ describe('agents', () => {
 });
 
 describe('dead letters', () => {
-  test('are replayed in their old order, as if they were new', async () => {
+  test('dead letters are replayed in their original order, as new tasks', async () => {
     const broker = await hub.start({ data: { log: 'file' } });
     const ids = numbered('t', 20);
     await deadLetters(broker, 'worker', ids);
@@ -176,7 +176,7 @@ describe('dead letters', () => {
     expect((await broker.call(method.replayDeadLetters, { mailbox: 'worker' })).replayed).toBe(0n);
   });
 
-  test('are replayed or purged by their ids', async () => {
+  test('dead letters can be replayed or purged by id', async () => {
     const broker = await hub.start();
     await deadLetters(broker, 'worker', ['a', 'b', 'c', 'd']);
     const state = async (taskId: string): Promise<TaskState | undefined> =>
@@ -193,7 +193,7 @@ describe('dead letters', () => {
     expect((await broker.call(method.purgeMailbox, { mailbox: 'dead:worker' })).purged).toBe(2n);
   });
 
-  test('are meant by the mailbox they came from', async () => {
+  test('a replay names the source mailbox', async () => {
     const broker = await hub.start();
     const error = await failure(broker.call(method.replayDeadLetters, { mailbox: 'dead:worker' }));
     expect(error).toMatchObject({
@@ -205,8 +205,8 @@ describe('dead letters', () => {
   });
 });
 
-describe('a purge', () => {
-  test('deletes what waits and leaves what is held', async () => {
+describe('purge', () => {
+  test('a purge deletes queued tasks and keeps leased ones', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'worker', { window: 1 });
@@ -222,7 +222,7 @@ describe('a purge', () => {
     expect(agent.deliveries.pending).toEqual([]);
   });
 
-  test('of replies takes the lanes of all sessions', async () => {
+  test('a purge of a reply mailbox empties the reply queues of all sessions', async () => {
     const broker = await hub.start();
     const asker = await Agent.connect(broker);
     await asker.publish([{ id: 'a', to: 'worker', requester: 'asker' }]);
@@ -240,7 +240,7 @@ describe('a purge', () => {
   });
 });
 
-test('shards say where they are in the log', async () => {
+test('shards report their position in the log', async () => {
   const broker = await hub.start({ shards: 3, data: { log: 'file' } });
   await publish(broker, ...numbered('t', 30).map((id) => ({ id, to: id })));
   const { shards } = await broker.call(method.listShards, {});
@@ -258,7 +258,7 @@ test('shards say where they are in the log', async () => {
   }
 });
 
-test('a broker on its own has nobody to move its shards to', async () => {
+test('a single broker refuses to move a shard to an unknown broker', async () => {
   const broker = await hub.start();
   const move = (request: object) => failure(broker.call(method.moveShard, request));
   expect(await move({ shard: 1, broker: broker.broker.id })).toMatchObject({ code: 9 });
@@ -269,7 +269,7 @@ test('a broker on its own has nobody to move its shards to', async () => {
   });
 });
 
-test('stats count what the broker did', async () => {
+test("stats count the broker's tasks", async () => {
   const broker = await hub.start();
   const agent = await Agent.connect(broker);
   await agent.attach(1, 'worker');
@@ -307,8 +307,8 @@ test('stats count what the broker did', async () => {
   expect(stats.memoryBytes).toBeGreaterThan(0n);
 });
 
-describe('a drain', () => {
-  test('stops accepting, tells sessions to go, and says how far it is', async () => {
+describe('drain', () => {
+  test('a drain refuses new work, tells sessions to reconnect, and reports its progress', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'worker', { window: 1 });
@@ -341,7 +341,7 @@ describe('a drain', () => {
     expect(agent.deliveries.pending).toEqual([]);
   });
 
-  test('can be taken back: everything goes on where it was', async () => {
+  test('a cancelled drain restores normal service', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'worker');
@@ -351,7 +351,7 @@ describe('a drain', () => {
     expect((await agent.delivery()).task?.id).toBe('new');
   });
 
-  test('shows in the health of the gRPC services, at once to who watches', async () => {
+  test('a drain shows in the gRPC health checks, and at once to watchers', async () => {
     const broker = await hub.start();
     const streamed = identityMethod('/grpc.health.v1.Health/Watch', {
       requestStream: false,
@@ -375,7 +375,7 @@ describe('a drain', () => {
   });
 });
 
-test('only administrators may call: an agent is told so, except if it lists agents; a stranger is not let in', async () => {
+test('Admin RPCs need an administrator; agents may only list agents, and unknown callers are unauthenticated', async () => {
   const tokens = { tokens: 'agent-token-0123456789', adminTokens: 'admin-token-0123456789' };
   const broker = await hub.start({ auth: tokens });
   const as = (token: string) => ({ authorization: `Bearer ${token}` });
@@ -446,7 +446,7 @@ function filesIn(response: Buffer): string[] {
 }
 
 test.each([{ 'x-forwarded-for': '192.0.2.7' }, { forwarded: 'for=192.0.2.7' }])(
-  'who comes through a proxy on this machine is not this machine: %j',
+  'a caller behind a local proxy is not trusted as local: %j',
   async (metadata) => {
     const broker = await hub.start({ auth: { tokens: 'agent-token-0123456789' } });
     await broker.call(method.stats, {});
@@ -454,7 +454,7 @@ test.each([{ 'x-forwarded-for': '192.0.2.7' }, { forwarded: 'for=192.0.2.7' }])(
   },
 );
 
-describe('what is imported', () => {
+describe('import', () => {
   const body = toBinary(TaskSchema, create(TaskSchema, { id: 'a', to: 'planner' }));
   const good = { content: { case: 'task', value: body }, mailbox: 'planner', acceptedAtMs: 1n } as const;
   const result = {
@@ -482,7 +482,7 @@ describe('what is imported', () => {
     ['result.to', { ...result, mailbox: 'planner', deadReason: 'retention' }],
   ] as const;
 
-  test('is refused if no broker can have had it, naming the field, and the rest is taken in', async () => {
+  test('invalid imported tasks are refused, naming the field, and the rest is accepted', async () => {
     const broker = await hub.start({ data: { log: 'file' } });
     const { refused } = await broker.call(method.importTasks, {
       tasks: [...bad.map(([, task]) => task), good],

@@ -4,7 +4,7 @@ import type { JsonObject } from '@bufbuild/protobuf';
 import { timestampFromMs } from '@bufbuild/protobuf/wkt';
 import type { ServiceError } from '@grpc/grpc-js';
 import { describe, expect, test } from '@jest/globals';
-import { TASK_TYPE } from '../../src/frontend/eventbus/translate.ts';
+import { TASK_TYPE } from '../../src/wire/eventbus/payloads.ts';
 import { Broker, TaskState } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../src/wire/gen/agenthub/v1/task_pb.ts';
 import {
@@ -51,8 +51,8 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
     return { broker, program: new Program(broker) };
   }
 
-  describe('names what is missing, in this order and in these words', () => {
-    test('for a task', async () => {
+  describe('validation uses the order and the messages of the Go AgentHub', () => {
+    test('a task with a missing field is refused', async () => {
       const { broker, program } = await start();
       const publish = (init?: EventBusTask) =>
         failure(broker.call(EventBus.method.publishTask, init ? { task: init } : {}));
@@ -68,7 +68,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       );
     });
 
-    test('for results and progress', async () => {
+    test('a result or progress with a missing field is refused', async () => {
       const { broker } = await start();
       const { publishTaskResult, publishTaskProgress } = EventBus.method;
       const nil = (name: string) => ({ code: 3, details: `${name} cannot be nil` });
@@ -79,7 +79,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(await failure(broker.call(publishTaskProgress, { progress: {} }))).toEqual(noId);
     });
 
-    test('for subscriptions', async () => {
+    test('a subscription with a missing field is refused', async () => {
       const { broker } = await start();
       const { subscribeToTasks, subscribeToTaskResults, subscribeToTaskProgress } = EventBus.method;
       const noRequester = { code: 3, details: 'requester_agent_id cannot be empty' };
@@ -92,8 +92,8 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
     });
   });
 
-  describe('brings tasks', () => {
-    test('to their responder, exactly as they were published', async () => {
+  describe('task delivery', () => {
+    test('a task reaches its responder exactly as it was published', async () => {
       const { program } = await start();
       const stream = await program.tasks('worker');
       const sent = create(TaskMessageSchema, {
@@ -108,7 +108,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(await stream.next()).toEqual(sent);
     });
 
-    test('to every open stream of the responder: they do not compete', async () => {
+    test('a task reaches every open stream of its responder', async () => {
       const { program } = await start();
       const streams = [await program.tasks('worker'), await program.tasks('worker')];
       for (const id of ['t1', 't2', 't3']) await program.publish(task(id, 'worker'));
@@ -116,7 +116,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
         expect((await stream.take(3)).map(({ taskId }) => taskId)).toEqual(['t1', 't2', 't3']);
     });
 
-    test('to nobody else', async () => {
+    test('a task reaches no other agent', async () => {
       const { program } = await start();
       const other = await program.tasks('other');
       await program.publish(task('t1', 'worker'));
@@ -124,7 +124,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await other.next()).taskId).toBe('mark');
     });
 
-    test('without a responder to every open stream of every agent', async () => {
+    test('a task without a responder reaches every open stream of every agent', async () => {
       const { program } = await start();
       const agents = Array.from({ length: 6 }, (_, index) => `worker-${index}`);
       const streams = await Promise.all(agents.flatMap((id) => [id, id]).map((id) => program.tasks(id)));
@@ -138,7 +138,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       }
     });
 
-    test('without a responder only to agents that take their type: no copy is left behind', async () => {
+    test('a task without a responder reaches only agents that subscribe to its type, and leaves no copy', async () => {
       const { broker, program } = await start();
       const picky = await program.tasks('picky', ['translate']);
       const other = await program.tasks('other');
@@ -149,7 +149,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(picky.pending).toEqual([]);
     });
 
-    test('that came before anybody subscribed, and success is what their publisher is told', async () => {
+    test('a task that is published before any subscription succeeds, and is delivered later', async () => {
       const { broker, program } = await start();
       expect((await program.publish(task('early', 'worker'))).success).toBe(true);
       expect((await program.publish(task('to all', ''))).success).toBe(true);
@@ -158,7 +158,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await stream.next()).taskId).toBe('early');
     });
 
-    test('once: what was written to a stream counts as taken', async () => {
+    test('a task that was written to a stream is not redelivered', async () => {
       const { broker, program } = await start();
       const first = await program.tasks('worker');
       await program.publish(task('t1', 'worker'));
@@ -170,7 +170,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await second.next()).taskId).toBe('t2');
     });
 
-    test('of one id once, and again after the other agent has it too', async () => {
+    test('a task id is delivered once per agent', async () => {
       const { program } = await start();
       const stream = await program.tasks('worker');
       await program.publish(task('t1', 'worker'));
@@ -179,7 +179,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await stream.take(2)).map(({ taskId }) => taskId)).toEqual(['t1', 't2']);
     });
 
-    test('only of the types that were asked for; others wait for somebody who takes them', async () => {
+    test('a stream gets only its subscribed types, and other tasks stay queued', async () => {
       const { program } = await start();
       const greetings = await program.tasks('worker', ['greet']);
       await program.publish(task('sum', 'worker', { taskType: 'add' }));
@@ -190,7 +190,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(greetings.pending).toEqual([]);
     });
 
-    test('by priority', async () => {
+    test('tasks are delivered by priority', async () => {
       const { program } = await start();
       await program.publish(task('low', 'worker', { priority: Priority.LOW }));
       await program.publish(task('plain', 'worker'));
@@ -202,7 +202,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(ids).toEqual(['critical', 'high', 'plain', 'medium', 'low']);
     });
 
-    test('not after their deadline, and the requester learns of it', async () => {
+    test('a task is not delivered after its deadline, and its requester is notified', async () => {
       const { program } = await start();
       const results = await program.results('asker');
       await program.publish(task('late', 'worker', { deadline: timestampFromMs(Date.now() - 1000) }));
@@ -213,7 +213,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await stream.take(2)).map(({ taskId }) => taskId)).toEqual(['in time', 'zero time']);
     });
 
-    test('many at once, each as a message of its own, in order and complete', async () => {
+    test('many tasks arrive as separate messages, complete and in order', async () => {
       const { program } = await start();
       const stream = await program.tasks('worker');
       const ids = Array.from({ length: 3000 }, (_, index) => `t${index}`);
@@ -228,8 +228,8 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
     });
   });
 
-  describe('brings results', () => {
-    test('to every result stream of the requester and to nobody else', async () => {
+  describe('result delivery', () => {
+    test('a result reaches every result stream of the requester, and no other', async () => {
       const { program } = await start();
       const worker = await program.tasks('worker');
       const mine = [await program.results('asker'), await program.results('asker')];
@@ -262,7 +262,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect([...mine, other].flatMap(({ pending }) => pending)).toEqual([]);
     });
 
-    test('whose error is as long as a result may be', async () => {
+    test('a result with an error of the maximum size is delivered', async () => {
       const { program } = await start();
       const worker = await program.tasks('worker');
       const results = await program.results('asker');
@@ -274,7 +274,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await results.next()).errorMessage).toHaveLength(errorMessage.length);
     });
 
-    test('of a task that nobody knows to every open result stream', async () => {
+    test('the result of an unknown task reaches every open result stream', async () => {
       const { program } = await start();
       const streams = [
         await program.results('a'),
@@ -293,7 +293,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await streams[2]!.next()).taskId).toBe('other');
     });
 
-    test('of the task ids that were asked for', async () => {
+    test('a stream gets only the results for its task ids', async () => {
       const { program } = await start();
       const worker = await program.tasks('worker');
       const some = await program.results('asker', ['t2']);
@@ -308,7 +308,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(some.pending).toEqual([]);
     });
 
-    test('of one task id, however many others wait for somebody else', async () => {
+    test('a stream gets the result for its task id, however many other results are queued', async () => {
       const { program } = await start();
       const worker = await program.tasks('worker');
       const ids = Array.from({ length: 200 }, (_, index) => `t${index}`);
@@ -324,7 +324,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await others.take(200)).map(({ taskId }) => taskId).sort()).toEqual([...ids].sort());
     });
 
-    test('to who asks for them later, and after a restart of a durable broker', async () => {
+    test('a result waits for a later subscription, also across a restart of a durable broker', async () => {
       const { broker, program } = await start();
       const worker = await program.tasks('worker');
       for (const id of ['t1', 't2']) await program.publish(task(id, 'worker'));
@@ -337,7 +337,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await results.take(2)).map(({ taskId }) => taskId).sort()).toEqual(['t1', 't2']);
     });
 
-    test('of each agent that got a broadcast', async () => {
+    test('each recipient of a broadcast can send a result', async () => {
       const { program } = await start();
       const names = ['w1', 'w2', 'w3', 'w4', 'w5', 'w6', 'w7', 'w8'];
       const workers = await Promise.all(names.map((name) => program.tasks(name)));
@@ -353,7 +353,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(others.pending).toEqual([]);
     });
 
-    test('of each agent that got a broadcast, whatever the others call themselves', async () => {
+    test('each recipient of a broadcast can send a result, whatever executor names the others use', async () => {
       const { program } = await start();
       const workers = [await program.tasks('a'), await program.tasks('b'), await program.tasks('c')];
       const results = await program.results('asker');
@@ -367,7 +367,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       );
     });
 
-    test('of an executor with another name, or none', async () => {
+    test('a result with another executor name, or none, is delivered', async () => {
       const { program } = await start();
       const worker = await program.tasks('worker');
       const results = await program.results('asker');
@@ -380,7 +380,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(others.pending).toEqual([]);
     });
 
-    test('of one task by several executors to nobody who did not ask: the first one counts', async () => {
+    test('of several results for one task the first counts, and none reaches another requester', async () => {
       const { broker, program } = await start();
       const workers = [await program.tasks('pool'), await program.tasks('pool')];
       const strangers = await program.results('somebody');
@@ -404,7 +404,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await others.next()).taskId).toBe('mark');
     });
 
-    test('that are not final, and the final one after them', async () => {
+    test('intermediate results are delivered before the final one', async () => {
       const { broker, program } = await start();
       const worker = await program.tasks('worker');
       const results = await program.results('asker');
@@ -419,7 +419,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect(seen?.state).toBe(TaskState.SUCCEEDED);
     });
 
-    test('once: the same end again is acknowledged, another one is not', async () => {
+    test('a repeated final result is acknowledged, and a conflicting one is not', async () => {
       const { program } = await start();
       const worker = await program.tasks('worker');
       const results = await program.results('asker');
@@ -437,7 +437,7 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await results.take(2)).map(({ taskId }) => taskId)).toEqual(['t1', 't2']);
     });
 
-    test('of a task that still waits, and ends it', async () => {
+    test('a result ends a task that is still queued', async () => {
       const { broker, program } = await start();
       const results = await program.results('asker');
       for (const id of ['done', 'failed', 'cancelled', 'mark']) await program.publish(task(id, 'worker'));
@@ -469,8 +469,8 @@ describe('the event bus', () => {
     return { broker, program: new Program(broker) };
   }
 
-  describe('brings progress', () => {
-    test('to the progress streams of the requester and to nobody else', async () => {
+  describe('progress delivery', () => {
+    test('progress reaches the progress streams of the requester, and no other', async () => {
       const { program } = await start();
       const worker = await program.tasks('worker');
       const mine = [await program.progresses('asker'), await program.progresses('asker', ['t1'])];
@@ -494,7 +494,7 @@ describe('the event bus', () => {
       expect(filtered.pending).toEqual([]);
     });
 
-    test('of a task that nobody knows to every open progress stream', async () => {
+    test('the progress of an unknown task reaches every open progress stream', async () => {
       const { program } = await start();
       const streams = [await program.progresses('a'), await program.progresses('b')];
       const sent = create(TaskProgressSchema, {
@@ -506,7 +506,7 @@ describe('the event bus', () => {
       for (const stream of streams) expect(await stream.next()).toEqual(sent);
     });
 
-    test('and results of tasks that nobody knows, also if many come at once', async () => {
+    test('a burst of progress and results for unknown tasks is delivered', async () => {
       const { program } = await start();
       const progress = await program.progresses('asker');
       const results = await program.results('asker');
@@ -516,7 +516,7 @@ describe('the event bus', () => {
         expect((await stream.take(300)).map(({ taskId }) => taskId).sort()).toEqual([...ids].sort());
     });
 
-    test('of a task that a session holds', async () => {
+    test('the progress of a task that a session holds is delivered', async () => {
       const { broker, program } = await start();
       const progress = await program.progresses('asker');
       const agent = await Agent.connect(broker);
@@ -539,8 +539,8 @@ describe('the event bus', () => {
     });
   });
 
-  describe('and sessions understand each other', () => {
-    test('a native task reaches a stream: JSON and text as they are, all else in base64', async () => {
+  describe('interoperability with sessions', () => {
+    test('a native task reaches a stream with JSON and text converted, and other payloads in base64', async () => {
       const { broker, program } = await start();
       const worker = await program.tasks('worker');
       const agent = await Agent.connect(broker);
@@ -586,7 +586,7 @@ describe('the event bus', () => {
       });
     });
 
-    test('a session gets the task message as its payload, and its answer reaches the result stream', async () => {
+    test('a session gets the TaskMessage as its payload, and its result reaches the result stream', async () => {
       const { broker, program } = await start();
       const results = await program.results('asker');
       const agent = await Agent.connect(broker);
@@ -611,7 +611,7 @@ describe('the event bus', () => {
       });
     });
 
-    test('a stream answers what a session asked, even before the delivery is in the log', async () => {
+    test("a stream can send the result for a session's task before the delivery is in the log", async () => {
       const { broker, program } = await start({ data: { log: 'file' } });
       const worker = await program.tasks('worker');
       const agent = await Agent.connect(broker);
@@ -637,7 +637,7 @@ describe('the event bus', () => {
       });
     });
 
-    test('beside a worker, a stream gets a copy; its answer ends the task, and the worker is told', async () => {
+    test('a stream gets a copy of a leased task; its result ends the task and aborts the worker', async () => {
       const { broker, program } = await start();
       const results = await program.results('asker');
       const agent = await Agent.connect(broker);
@@ -654,7 +654,7 @@ describe('the event bus', () => {
     });
   });
 
-  test('shows how long tasks took that were completed by a result', async () => {
+  test('the metrics include the duration of tasks that a published result completed', async () => {
     const { broker, program } = await start();
     const worker = await program.tasks('worker');
     for (const id of ['t1', 't2']) await program.publish(task(id, 'worker'));
@@ -669,7 +669,7 @@ describe('the event bus', () => {
     }
   });
 
-  test('a stream has headers as soon as it is subscribed; what is broadcast from then on reaches it', async () => {
+  test('a stream gets its headers once it is subscribed, and every later broadcast', async () => {
     const { broker, program } = await start();
     const tasks = broker.subscribe(EventBus.method.subscribeToTasks, { agentId: 'worker' });
     await once(tasks.call, 'metadata');
@@ -677,7 +677,7 @@ describe('the event bus', () => {
     expect(await tasks.next()).toMatchObject({ taskId: 'a' });
   });
 
-  test('ends a stream as gRPC does: cancelled, or past its deadline', async () => {
+  test('a stream ends with CANCELLED or DEADLINE_EXCEEDED, as in gRPC', async () => {
     const { broker, program } = await start();
     const cancelled = await program.tasks('worker');
     cancelled.cancel();
@@ -689,7 +689,7 @@ describe('the event bus', () => {
     await until(() => broker.broker.sessions.size === 0);
   });
 
-  test('names the limit that a task has met, in its own words', async () => {
+  test('a refusal names the limit, with the field names of the event bus', async () => {
     const { program } = await start({ limits: { taskBytes: '1KiB', mailboxDepth: 1 } });
     const big = await failure(
       program.publish(task('big', 'worker', { parameters: { x: 'y'.repeat(2000) } })),
@@ -703,7 +703,7 @@ describe('the event bus', () => {
     expect(reserved.details).toMatch(/^responder_agent_id/);
   });
 
-  test('counts streams as sessions, and refuses more than there may be', async () => {
+  test('streams count toward the session limit', async () => {
     const { broker, program } = await start({ limits: { sessions: 2 } });
     await program.tasks('a');
     await program.results('a');
@@ -715,7 +715,7 @@ describe('the event bus', () => {
     expect(broker.broker.sessions.agents).toBe(1);
   });
 
-  test('waits a second for a slow stream, and then the others of that agent go on', async () => {
+  test('a slow stream delays the other streams of its agent for one second only', async () => {
     const { broker, program } = await start();
     const slow = await program.tasks('worker', [], { client: broker.connect() });
     const fast = await program.tasks('worker');
@@ -730,7 +730,7 @@ describe('the event bus', () => {
     expect((await slow.take(rest)).map(({ taskId }) => taskId)).toEqual(ids.slice(0, rest));
   });
 
-  test('waits for a slow stream that is the only one of its agent', async () => {
+  test('tasks wait for a slow stream that is the only one of its agent', async () => {
     const { broker, program } = await start();
     const slow = await program.tasks('worker', [], { client: broker.connect() });
     slow.call.pause();

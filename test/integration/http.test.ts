@@ -3,9 +3,11 @@ import { request as tlsRequest } from 'node:https';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { afterEach, describe, expect, test } from '@jest/globals';
-import type { HealthCheck } from '../../src/api/admin/health.ts';
+import type { DrainStatus, HealthCheck, OpsTarget } from '../../src/api/admin/ops-target.ts';
+import { OpsApi } from '../../src/api/ops.ts';
+import { opsRoutes } from '../../src/frontend/ops/routes.ts';
 import { HttpServer } from '../../src/transport/http/server.ts';
-import type { DrainStatus, HttpOptions, HttpParts } from '../../src/transport/http/server.ts';
+import type { HttpOptions, HttpParts } from '../../src/transport/http/server.ts';
 import type { TlsSource } from '../../src/transport/tls/reloader.ts';
 import { HubError } from '../../src/std/errors.ts';
 import type { Logger, LogThreshold } from '../../src/std/logger.ts';
@@ -61,7 +63,7 @@ const FIXED: TlsSource = {
 const OPEN: LockSettings = {};
 const ADMIN = 'admin-token-0123456';
 
-/** A broker as the HTTP side sees it, with everything under the control of a test. */
+/** An ops target whose state the test controls. */
 class FakeBroker {
   checks: readonly HealthCheck[] = [];
   drainState: DrainStatus['state'] = 'serving';
@@ -80,9 +82,7 @@ class FakeBroker {
   };
 
   parts(lock: LockSettings): HttpParts {
-    return {
-      clock: systemClock,
-      logger: this.logger,
+    const target: OpsTarget = {
       health: () => ({ checks: this.checks, version: '1.2.3', uptimeMs: 3_723_500 }),
       metrics: { contentType: 'text/plain; version=0.0.4; charset=utf-8', text: () => this.metricsText() },
       capacity: () => this.readCapacity(),
@@ -99,11 +99,10 @@ class FakeBroker {
           return Promise.resolve(this.placement);
         },
       },
-      access: doorOf(lock),
-      publicMetrics: false,
-      threshold: this.threshold,
-      newId: () => 'made here',
     };
+    const { logger, threshold } = this;
+    const ops = new OpsApi({ target, access: doorOf(lock), publicMetrics: false, threshold, logger });
+    return { routes: opsRoutes(ops), clock: systemClock, logger, newId: () => 'made here' };
   }
 }
 
@@ -179,7 +178,7 @@ function call(
   });
 }
 
-/** Everything the server says until it closes the connection. */
+/** Everything that the server sends until it closes the connection. */
 function raw(port: number, use: (socket: Socket) => void): Promise<string> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1', () => use(socket));
@@ -198,7 +197,7 @@ function errorOf(reply: Reply): { code: string; message: string } {
   return (JSON.parse(reply.body) as { error: { code: string; message: string } }).error;
 }
 
-describe('what is logged', () => {
+describe('logging', () => {
   const put = (level: unknown): Call => ({ method: 'PUT', body: JSON.stringify({ level }) });
 
   test('a body may be UTF-16 with a byte order mark, and is refused in Latin-1 with the cause', async () => {
@@ -210,7 +209,7 @@ describe('what is logged', () => {
     expect([refused.status, errorOf(refused).message]).toEqual([400, expect.stringContaining('not UTF-8')]);
   });
 
-  test('is changed while the broker runs, by administrators', async () => {
+  test('an administrator can change the log level at run time', async () => {
     const { broker, port } = await start();
     expect(await call(port, '/log-level')).toMatchObject({ status: 200, body: '{"level":"info"}' });
     expect(await call(port, '/log-level', put('debug'))).toMatchObject({
@@ -229,7 +228,7 @@ describe('what is logged', () => {
     expect(locked.broker.threshold.level).toBe('info');
   });
 
-  test('of a request has the id that it came with, or one that it learns', async () => {
+  test('a request is logged with its own id, or with a generated id that the response carries', async () => {
     const { broker, port, logged } = await start();
     broker.metricsText = () => Promise.reject(new Error('no figures'));
     const id = 'trace-7:a.b';
@@ -246,7 +245,7 @@ describe('what is logged', () => {
     }
   });
 
-  test('is neither a token nor a body', async () => {
+  test('neither tokens nor bodies are logged', async () => {
     const { port, logged } = await start({}, { adminTokens: [ADMIN] });
     const headers = { authorization: `Bearer ${ADMIN}` };
     await call(port, '/log-level?token=hidden', { ...put('warn'), headers });
@@ -298,34 +297,34 @@ describe('health', () => {
     );
   });
 
-  test('needs no token', async () => {
+  test('health checks need no token', async () => {
     const { port } = await start({}, { ...OPEN, tokens: ['a'.repeat(16)], adminTokens: [ADMIN] });
     expect((await call(port, '/readyz')).status).toBe(200);
   });
 
-  test('can be asked for without a body', async () => {
+  test('health checks answer HEAD requests', async () => {
     const { port } = await start();
     const reply = await call(port, '/healthz', { method: 'HEAD' });
     expect([reply.status, reply.body]).toEqual([200, '']);
   });
 });
 
-describe('figures', () => {
-  test('/metrics is what the registry says', async () => {
+describe('metrics and capacity', () => {
+  test('/metrics returns the exposition', async () => {
     const { port } = await start();
     const reply = await call(port, '/metrics');
     expect([reply.status, reply.body]).toEqual([200, 'metric 1\n']);
     expect(reply.headers['content-type']).toBe('text/plain; version=0.0.4; charset=utf-8');
   });
 
-  test('/capacity is the document that its readers know', async () => {
+  test('/capacity returns the capacity document', async () => {
     const { port } = await start();
     const reply = await call(port, '/capacity');
     expect(reply.status).toBe(200);
     expect(readCapacity(reply.body)).toEqual(CAPACITY);
   });
 
-  test('an error in them is answered, and the next request works', async () => {
+  test('an error is returned as a response, and the next request succeeds', async () => {
     const { broker, port } = await start();
     broker.metricsText = () => Promise.reject(new Error('no figures'));
     broker.readCapacity = () => ({ ...CAPACITY, cpu: -1 });
@@ -345,7 +344,7 @@ describe('placement', () => {
   const put = (port: number, body: object, headers = {}) =>
     call(port, '/placement', { method: 'PUT', body: JSON.stringify(body), headers });
 
-  test('is read, and changed by whoever has read the last version', async () => {
+  test('the placement can be read, and changed with its current version', async () => {
     const { broker, port } = await start();
     expect(readPlacementDocument((await call(port, '/placement')).body)).toEqual(broker.placement);
     const changed = await put(port, { version: 4, rules });
@@ -355,7 +354,7 @@ describe('placement', () => {
     expect(broker.placement.rules).toEqual(rules);
   });
 
-  test('that makes no sense is refused by name', async () => {
+  test('an invalid placement is refused, naming the field', async () => {
     const { broker, port } = await start();
     const reply = await put(port, { version: 4, rules: [{ pool: 'ocr' }] });
     expect([reply.status, errorOf(reply)]).toEqual([
@@ -366,7 +365,7 @@ describe('placement', () => {
     expect(broker.placement.version).toBe(4);
   });
 
-  test('needs the admin token', async () => {
+  test('changing the placement needs the admin token', async () => {
     const { port } = await start({}, { ...OPEN, tokens: ['a'.repeat(16)], adminTokens: [ADMIN] });
     expect((await call(port, '/placement')).status).toBe(401);
     expect(
@@ -377,7 +376,7 @@ describe('placement', () => {
 });
 
 describe('drain', () => {
-  test('can be started, watched and cancelled', async () => {
+  test('a drain can be started, watched and cancelled', async () => {
     const { port } = await start();
     const states: unknown[] = [];
     for (const method of ['GET', 'POST', 'GET', 'POST', 'DELETE', 'GET']) {
@@ -394,7 +393,7 @@ describe('drain', () => {
     ]);
   });
 
-  test('needs the admin token if there is one', async () => {
+  test('a drain needs the admin token, if one is configured', async () => {
     const { broker, port } = await start({}, { ...OPEN, tokens: ['a'.repeat(16)], adminTokens: [ADMIN] });
     const post = (headers: Record<string, string>) => call(port, '/drain', { method: 'POST', headers });
     const bare = await post({});
@@ -410,7 +409,7 @@ describe('drain', () => {
     ['a link on a page', { 'sec-fetch-site': 'cross-site' }],
     ['a proxy on this machine', { 'x-forwarded-for': '192.0.2.7' }],
     ['another proxy on this machine', { forwarded: 'for=192.0.2.7' }],
-  ])('is not granted to %s only because it comes from loopback', async (_, headers) => {
+  ])('a drain is refused to %s, although it connects from loopback', async (_, headers) => {
     const { broker, port } = await start();
     const reply = await call(port, '/drain', { method: 'POST', headers });
     expect(reply.status).toBe(401);
@@ -418,7 +417,7 @@ describe('drain', () => {
   });
 });
 
-describe('what is refused', () => {
+describe('refused requests', () => {
   test.each(['/', '/metric', '/healthz/', '//', '/../etc/passwd', '/constructor', '*'])(
     '%s: no such resource',
     async (path) => {
@@ -435,13 +434,13 @@ describe('what is refused', () => {
     ['DELETE', '/metrics', 'GET, HEAD'],
     ['PUT', '/drain', 'GET, HEAD, POST, DELETE'],
     ['OPTIONS', '/drain', 'GET, HEAD, POST, DELETE'],
-  ])('%s %s: the allowed methods are named', async (method, path, allow) => {
+  ])('%s %s is refused with the allowed methods', async (method, path, allow) => {
     const { port } = await start();
     const reply = await call(port, path, { method });
     expect([reply.status, reply.headers['allow']]).toEqual([405, allow]);
   });
 
-  test('a body above the limit', async () => {
+  test('a body above the limit is refused', async () => {
     const { broker, port } = await start();
     const post = (bytes: number) => call(port, '/drain', { method: 'POST', body: Buffer.alloc(bytes) });
     expect((await post(1001)).status).toBe(413);
@@ -449,12 +448,12 @@ describe('what is refused', () => {
     expect((await post(1000)).status).toBe(202);
   });
 
-  test('headers above the limit', async () => {
+  test('headers above the limit are refused', async () => {
     const { port } = await start();
     expect((await call(port, '/healthz', { headers: { 'x-long': 'x'.repeat(20_000) } })).status).toBe(431);
   });
 
-  test('more connections than allowed', async () => {
+  test('connections above the limit are refused', async () => {
     const { port } = await start({ maxConnections: 1 });
     const agent = new Agent({ keepAlive: true });
     expect((await call(port, '/healthz', { agent })).status).toBe(200);
@@ -463,8 +462,8 @@ describe('what is refused', () => {
   });
 });
 
-describe('clients that do not behave', () => {
-  test('random bytes are answered with 400 at most, and the server lives', async () => {
+describe('misbehaving clients', () => {
+  test('random bytes get a 400 or a closed connection, and the server keeps running', async () => {
     const { port } = await start({ requestTimeoutMs: 300 });
     const random = new SeededRandom(1);
     const noises = Array.from({ length: 40 }, (_, index) => Buffer.from(random.token(1 + index * 97), 'hex'));
@@ -487,7 +486,7 @@ describe('clients that do not behave', () => {
       ),
     ],
     ['no host', Buffer.from('GET /healthz HTTP/1.1\r\n\r\n')],
-  ])('%s is answered with 400 and the end of the connection', async (_, bytes) => {
+  ])('a request with %s gets a 400 and a closed connection', async (_, bytes) => {
     const { broker, port } = await start();
     expect(await raw(port, (socket) => socket.write(bytes))).toMatch(/^HTTP\/1\.1 400 /);
     expect(broker.drainState).toBe('serving');
@@ -497,13 +496,13 @@ describe('clients that do not behave', () => {
     ['says nothing', ''],
     ['stops within the headers', 'GET /healthz HTTP/1.1\r\nHost: a\r\n'],
     ['stops within the body', 'POST /drain HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\nab'],
-  ])('one that %s is cut off', async (_, text) => {
+  ])('a client that %s is disconnected', async (_, text) => {
     const { broker, port } = await start({ requestTimeoutMs: 200 });
     expect(await raw(port, (socket) => socket.write(text))).toMatch(/^$|^HTTP\/1\.1 408 /);
     expect(broker.drainState).toBe('serving');
   });
 
-  test('one that sends its headers drop by drop is cut off', async () => {
+  test('a client that sends its headers very slowly is disconnected', async () => {
     const { port } = await start({ requestTimeoutMs: 200 });
     const said = await raw(port, (socket) => {
       socket.write('GET /healthz HTTP/1.1\r\nHost: a\r\n');
@@ -513,7 +512,7 @@ describe('clients that do not behave', () => {
     expect(said).toMatch(/^$|^HTTP\/1\.1 408 /);
   });
 
-  test('one that goes away before its answer does no harm', async () => {
+  test('a client that disconnects before its response does not affect the server', async () => {
     const { broker, port } = await start();
     let answer: (text: string) => void = () => undefined;
     const asked = new Promise<void>((resolve) => {
@@ -532,8 +531,8 @@ describe('clients that do not behave', () => {
   });
 });
 
-describe('the life of the server', () => {
-  test('closing ends connections that are kept alive, and those in the middle of a request', async () => {
+describe('server lifecycle', () => {
+  test('closing ends idle connections and those in the middle of a request', async () => {
     const { edge, port } = await start();
     const agent = new Agent({ keepAlive: true });
     await call(port, '/healthz', { agent });
@@ -546,7 +545,7 @@ describe('the life of the server', () => {
     await expect(call(port, '/healthz')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
   });
 
-  test('an answer under way is still given while it closes, and ends its connection', async () => {
+  test('a pending response is still sent during close, and ends its connection', async () => {
     const { broker, edge, port } = await start();
     let answer: (text: string) => void = () => undefined;
     const asked = new Promise<void>((resolve) => {
@@ -566,7 +565,7 @@ describe('the life of the server', () => {
     agent.destroy();
   });
 
-  test('an address in use is refused with a way out', async () => {
+  test('an address in use is reported with its configuration key', async () => {
     const { port } = await start();
     const second = new HttpServer(new FakeBroker().parts(OPEN), { ...OPTIONS, port });
     await expect(second.listen()).rejects.toMatchObject({
@@ -575,7 +574,7 @@ describe('the life of the server', () => {
     });
   });
 
-  test('with a certificate it speaks TLS only', async () => {
+  test('with a certificate, the server accepts only TLS', async () => {
     const { port } = await start({ tls: FIXED });
     const status = await new Promise((resolve, reject) => {
       const sent = tlsRequest(

@@ -23,7 +23,7 @@ afterAll(async () => {
   rmSync(dir, { recursive: true, force: true });
 });
 
-test('on two brokers, tenants with the same agents, capabilities and task ids see nothing of each other', async () => {
+test('on two brokers, namespaces with the same agents, capabilities and task ids are isolated', async () => {
   const { brokers, served } = await started();
   await until(() => served().join() === '2,2');
   const [near, far] = brokers;
@@ -34,7 +34,7 @@ async function started() {
   const cluster = await start(server, 2, {
     shards: 4,
     auth: { tokensFile: join(dir, 'tokens'), adminTokens: TOKENS.ROOT },
-    // Nobody beats here, and the machine may be slow.
+    // These clients send no heartbeats, and the machine may be slow.
     session: { timeoutMs: '10m' },
   });
   return { brokers: cluster.brokers, served: () => cluster.served };

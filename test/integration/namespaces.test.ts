@@ -36,7 +36,7 @@ beforeAll(async () => {
       adminTokens: ROOT,
       namespacesFile: join(dir, 'namespaces.yaml'),
     },
-    // Nobody beats here, and the machine may be slow.
+    // These clients send no heartbeats, and the machine may be slow.
     session: { timeoutMs: '10m' },
   });
   await hub.start();
@@ -47,7 +47,7 @@ afterAll(async () => {
   rmSync(dir, { recursive: true, force: true });
 });
 
-test('two tenants with the same agents, capabilities and task ids see nothing of each other', async () => {
+test('two namespaces with the same agents, capabilities and task ids are isolated', async () => {
   await twoTenants(hub, hub);
 });
 
@@ -64,7 +64,7 @@ test('duplicates are reported by their index in the batch, and only within a nam
     await hub.call(Broker.method.cancelTask, { mailbox: task.to, taskId: task.id }, as(token));
 });
 
-test('a task that repeats does so in its namespace, and each run is answered there', async () => {
+test('a schedule runs in its namespace, and each result stays there', async () => {
   const planner = await Agent.connect(hub, {}, ACME);
   await planner.attach(1, 'reply:planner', { agent: 'planner' });
   await planner.attach(2, 'clock');
@@ -79,7 +79,7 @@ test('a task that repeats does so in its namespace, and each run is answered the
   await planner.drop();
 });
 
-test('a name that says a namespace is nobody, whoever gives it', async () => {
+test('a qualified name is refused from every caller', async () => {
   for (const token of [NOBODY, ACME, ROOT]) {
     const { ack } = await hub.call(
       Broker.method.publish,
@@ -99,7 +99,7 @@ test('a name that says a namespace is nobody, whoever gives it', async () => {
   }
 });
 
-test('a session is resumed in its namespace only, and its leases are worth nothing in another', async () => {
+test('a session can be resumed only in its namespace, and its leases are invalid in another', async () => {
   const worker = await Agent.connect(hub, {}, ACME);
   await worker.attach(1, 'worker');
   await hub.call(Broker.method.publish, { tasks: [{ to: 'worker', id: 'held' }] }, as(ACME));
@@ -121,7 +121,7 @@ test('a session is resumed in its namespace only, and its leases are worth nothi
 describe('an administrator of the default namespace', () => {
   const inAcme = { ...as(ROOT), 'agenthub-namespace': 'acme' };
 
-  test('names another one to see and do what is to be seen and done there', async () => {
+  test('an administrator can name another namespace, and act in it', async () => {
     await hub.call(Broker.method.publish, { tasks: [{ to: 'admin-box', id: 'a' }] }, as(ACME));
     const list = { prefix: 'admin-box' };
     const names = async (metadata: Record<string, string>) =>
@@ -133,7 +133,7 @@ describe('an administrator of the default namespace', () => {
     expect(cancelled.outcome).toBe(CancelOutcome.CANCELLED);
   });
 
-  test('is the only one who may, and does there what concerns it alone', async () => {
+  test('only an administrator may name another namespace, and only for operations within it', async () => {
     const elsewhere = (token: string, namespace: string) =>
       hub.call(Broker.method.listTasks, { mailbox: 'x' }, { ...as(token), 'agenthub-namespace': namespace });
     await expect(elsewhere(ACME, 'globex')).rejects.toMatchObject({ code: PERMISSION_DENIED });
@@ -147,11 +147,11 @@ describe('an administrator of the default namespace', () => {
   });
 });
 
-describe('the limits of a namespace', () => {
+describe('namespace limits', () => {
   const INITECH = 'token-of-initech';
   const limits = { agents: 'namespaces.agents', sessions: 'namespaces.sessions' };
 
-  test('are named in what is refused, with a time to wait, and concern nobody else', async () => {
+  test('a refusal names the limit and a retry delay, and other namespaces are unaffected', async () => {
     const one = await Agent.connect(hub, {}, INITECH);
     for (const [number, name] of ['a', 'b'].entries())
       expect(await one.attach(number + 1, name)).toMatchObject({ code: 0 });
@@ -175,7 +175,7 @@ describe('the limits of a namespace', () => {
     expect(refused[0]?.retryAfterMs).toBeGreaterThan(0);
     expect(refused[0]?.message).toContain('the namespace initech may publish 5 tasks a second');
     await until(async () => (await publish(INITECH, 1))[0]?.limit === 'namespaces.queued');
-    // Who says again what was accepted has lost the answer, and must not hear that it was refused.
+    // A repeated publish means that the ack was lost, so an accepted task must not be refused.
     expect((await publish(INITECH, 100)).map(({ index }) => index)).toEqual(
       Array.from({ length: 95 }, (_, index) => index + 5),
     );
@@ -183,7 +183,7 @@ describe('the limits of a namespace', () => {
     expect(await publish(NOBODY, 100)).toEqual([]);
   });
 
-  test('are counted, and what each namespace has', async () => {
+  test('the metrics count refusals and the usage of each namespace', async () => {
     let body = '';
     await until(async () => {
       const url = `http://127.0.0.1:${hub.embedded.httpPort}/metrics`;
@@ -198,7 +198,7 @@ describe('the limits of a namespace', () => {
   });
 });
 
-test('what nobody knows is told to nobody of another namespace', async () => {
+test('reports for unknown tasks do not reach another namespace', async () => {
   const results = (token: string) =>
     hub.subscribe(EventBus.method.subscribeToTaskResults, { requesterAgentId: 'r' }, { metadata: as(token) });
   const mine = results(ACME);
@@ -221,7 +221,7 @@ test('what nobody knows is told to nobody of another namespace', async () => {
   for (const stream of [mine, ...theirs]) stream.cancel();
 });
 
-test('what a broker does for others is not shown to a namespace as if it were nothing', async () => {
+test('a namespace does not get zeros for the load that other namespaces cause', async () => {
   const run = (...args: string[]) => {
     const where = ['--broker', `127.0.0.1:${hub.embedded.grpcPort}`, '--token', ROOT, '--namespace', 'acme'];
     return new TestTerminal().run(...args, ...where);

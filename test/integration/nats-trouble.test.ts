@@ -373,7 +373,7 @@ test('without NATS a broker stays ready, and its status and errors name the caus
   expect(stdout.match(/ cut off /g)).toHaveLength(2);
   const ready = await fetch(`http://127.0.0.1:${embedded.httpPort}/readyz`);
   expect(ready.status).toBe(200);
-  expect(await ready.text()).toContain('NATS is not reached');
+  expect(await ready.text()).toContain('NATS is unreachable');
   expect(await ask('top', '--once', '--here')).toMatchObject({ code: 0 });
   expect((await ask('task', 'list')).stderr).toContain('this broker can not reach NATS');
   await own.start();

@@ -24,8 +24,8 @@ function start(limits: Readonly<Record<string, unknown>>): Promise<TestBroker> {
 
 const as = (token: string) => ({ authorization: `Bearer ${token}` });
 
-describe('what one principal may have is not what another may', () => {
-  test('also if that has the same name in another namespace', async () => {
+describe('limits per principal', () => {
+  test('principals with the same name in different namespaces have separate limits', async () => {
     const tokens = `${PLANNER} bot namespace=acme\n${WORKER} bot namespace=globex\n`;
     const dir = mkdtempSync(join(tmpdir(), 'agenthub-principals-'));
     const tokensFile = replacedFile(dir, 'tokens', tokens);
@@ -39,7 +39,7 @@ describe('what one principal may have is not what another may', () => {
     expect(await second.status).toMatchObject({ code: EXHAUSTED });
   });
 
-  test('limits.sessionsPerPrincipal', async () => {
+  test('limits.sessionsPerPrincipal applies to each principal separately', async () => {
     const broker = await start({ sessionsPerPrincipal: 2 });
     const first = await Agent.connect(broker, {}, PLANNER);
     const stream = broker.subscribe(
@@ -60,7 +60,7 @@ describe('what one principal may have is not what another may', () => {
     stream.cancel();
   });
 
-  test('limits.agentsPerPrincipal, over all its sessions', async () => {
+  test('limits.agentsPerPrincipal applies across all sessions of a principal', async () => {
     const broker = await start({ agentsPerPrincipal: 2 });
     const [one, two] = [await Agent.connect(broker, {}, PLANNER), await Agent.connect(broker, {}, PLANNER)];
     expect((await one.attach(1, 'a')).code).toBe(OK);
@@ -70,11 +70,11 @@ describe('what one principal may have is not what another may', () => {
     const other = await Agent.connect(broker, {}, WORKER);
     expect((await other.attach(1, 'c')).code).toBe(OK);
     one.send({ detach: [{ attachment: 1 }] });
-    // They are counted now and then, not with every agent that leaves.
+    // Agents are recounted periodically, not on each detach.
     await until(async () => (await one.attach(2, 'c')).code === OK);
   });
 
-  test('limits.queuedBytesPerPrincipal, whoever publishes how', async () => {
+  test('limits.queuedBytesPerPrincipal applies to every way of publishing', async () => {
     const broker = await start({ queuedBytesPerPrincipal: '20KiB' });
     const payload = Buffer.alloc(12_000);
     const tasks = [{ to: 'worker', payload }];
@@ -82,7 +82,7 @@ describe('what one principal may have is not what another may', () => {
     const agent = await Agent.connect(broker, {}, PLANNER);
     agent.send({ publish: [{ batch: 1n, tasks: known }] });
     expect(await agent.publishAcks.next()).toMatchObject({ refused: [] });
-    // All are here before the log can have the first.
+    // All batches arrive before the log can acknowledge the first.
     agent.send({
       publish: [
         { batch: 2n, tasks },
@@ -107,7 +107,7 @@ describe('what one principal may have is not what another may', () => {
     const small = [{ to: 'worker', payload: Buffer.alloc(5000) }];
     agent.send({ publish: [5n, 6n, 7n].map((batch) => ({ batch, tasks: small })) });
     expect((await agent.publishAcks.take(3)).flatMap(({ refused }) => refused)).toEqual([]);
-    // One alone is not refused, and what was acknowledged does not count.
+    // A single batch is never refused, and acknowledged batches don't count.
     const large = [{ to: 'worker', payload: Buffer.alloc(40_000) }];
     for (let count = 0; count < 3; count++) {
       const { ack } = await broker.call(Broker.method.publish, { tasks: large }, as(PLANNER));

@@ -16,12 +16,12 @@ const hub = brokers();
 
 type TaskInit = MessageInitShape<typeof TaskSchema>;
 
-/** Sessions are given up soon, failed tasks come back at once. */
+/** A short grace period, and immediate retries. */
 const HASTY: Settings = {
   session: { heartbeatMs: '50ms', timeoutMs: '60s', graceMs: '100ms' },
   delivery: { backoffInitialMs: '0', backoffMaxMs: '0' },
 };
-/** Nothing is given up while a test runs. */
+/** No session or task expires while a test runs. */
 const PATIENT: Settings = {
   session: { graceMs: '60s' },
   delivery: { backoffInitialMs: '0', backoffMaxMs: '0' },
@@ -50,8 +50,8 @@ async function worker(broker: TestBroker, mailbox: string, window = 100): Promis
   return agent;
 }
 
-describe('a session', () => {
-  test('stays open if its client has given it a month', async () => {
+describe('sessions', () => {
+  test('a session with a deadline of a month stays open', async () => {
     const agent = Agent.open(await hub.start(), undefined, { 'grpc-timeout': `${30 * 24 * 3600}S` });
     agent.send({ hello: {} });
     await agent.welcomes.next();
@@ -61,7 +61,7 @@ describe('a session', () => {
     }
   });
 
-  test('is welcomed with what it must know', async () => {
+  test("a session is welcomed with its id and the broker's limits", async () => {
     const broker = await hub.start({ data: { log: 'file' }, limits: { window: 50, batchTasks: 500 } });
     const { welcome } = await Agent.connect(broker);
     expect(welcome).toMatchObject({
@@ -76,7 +76,7 @@ describe('a session', () => {
     expect(welcome?.sessionId).toMatch(/^[0-9a-f]{16}$/);
   });
 
-  test('keeps its leases and attachments when it resumes', async () => {
+  test('a resumed session keeps its leases and attachments', async () => {
     const broker = await hub.start(PATIENT);
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a'));
@@ -95,7 +95,7 @@ describe('a session', () => {
     expect(await after.ids(1)).toEqual(['b']);
   });
 
-  test('gives back what it does not list when it resumes, and that is no attempt', async () => {
+  test('leases that a resumed session does not list are released without counting an attempt', async () => {
     const broker = await hub.start(PATIENT);
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a', 'b', 'c'));
@@ -112,7 +112,7 @@ describe('a session', () => {
     expect((await after.settled()).refused).toEqual([]);
   });
 
-  test('has the window that it says when it resumes: a change of it may have been lost', async () => {
+  test('a resumed session gets the window that it states, because a window update may have been lost', async () => {
     const broker = await hub.start(PATIENT);
     const before = await worker(broker, 'worker', 1);
     await before.publish(tasks('worker', 'a', 'b'));
@@ -124,7 +124,7 @@ describe('a session', () => {
     expect(await after.ids(1)).toEqual(['b']);
   });
 
-  test('gets what came while it was away', async () => {
+  test('a resumed session receives the tasks that arrived while it was disconnected', async () => {
     const broker = await hub.start(PATIENT);
     const before = await worker(broker, 'worker');
     await before.drop();
@@ -136,7 +136,7 @@ describe('a session', () => {
     expect(await after.ids(2)).toEqual(['a', 'b']);
   });
 
-  test('belongs to the highest incarnation: a lower one is closed, or refused', async () => {
+  test('the highest incarnation owns a session, and lower ones are closed or refused', async () => {
     const broker = await hub.start(PATIENT);
     const first = await worker(broker, 'worker');
     const { sessionId } = first;
@@ -151,7 +151,7 @@ describe('a session', () => {
     expect(await second.ids(1)).toEqual(['a']);
   });
 
-  test('that comes back after its grace has lost what others have got, and goes on with the rest', async () => {
+  test('a session that resumes after its grace period loses the redelivered leases and keeps the rest', async () => {
     const broker = await hub.start(HASTY);
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a', 'b'));
@@ -173,7 +173,7 @@ describe('a session', () => {
     expect([again.task?.id, again.attempt]).toEqual(['b', 2]);
   });
 
-  test('that comes back after its grace has failed once if it says so again', async () => {
+  test('a failure that is repeated after the grace period counts as one attempt', async () => {
     const broker = await hub.start(HASTY);
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a'));
@@ -190,7 +190,7 @@ describe('a session', () => {
     expect(await taskOf(broker, 'a', 'worker')).toMatchObject({ state: TaskState.DELAYED, attempts: 1 });
   });
 
-  test('ends at once with a goodbye: its tasks go to others, and that is no attempt', async () => {
+  test('a goodbye ends a session at once, and requeues its tasks without counting an attempt', async () => {
     const broker = await hub.start(PATIENT);
     const leaving = await worker(broker, 'worker');
     await leaving.publish(tasks('worker', 'a'));
@@ -203,7 +203,7 @@ describe('a session', () => {
     expect(broker.broker.sessions.get(leaving.sessionId)).toBeUndefined();
   });
 
-  test('is asked for its list when its heartbeats disagree twice, and what it has not got is delivered again', async () => {
+  test('after two heartbeat mismatches the broker requests the lease list, and redelivers what the client never got', async () => {
     const broker = await hub.start(PATIENT);
     const agent = await worker(broker, 'worker');
     await agent.publish(tasks('worker', 'a', 'b'));
@@ -224,7 +224,7 @@ describe('a session', () => {
     await agent.heartbeats.next((beat) => beat.hash === hash([a!.lease, again.lease]));
   });
 
-  test('is told to go when the broker stops, and what it settles in time counts', async () => {
+  test('a stopping broker tells a session to reconnect, and accepts its settlements until the deadline', async () => {
     const broker = await hub.start({ ...PATIENT, data: { log: 'file' }, stop: { deadlineMs: '5s' } });
     const agent = await worker(broker, 'worker');
     await agent.publish(tasks('worker', 'a'));
@@ -240,7 +240,7 @@ describe('a session', () => {
     expect(await state(broker, 'a', 'worker')).toBe(TaskState.SUCCEEDED);
   });
 
-  test('that settles nothing does not keep a broker from stopping in time, though its clock is set back', async () => {
+  test('a session that settles nothing does not delay a stop, even if the clock is set back', async () => {
     const broker = await hub.start();
     const stubborn = await worker(broker, 'stubborn');
     await stubborn.publish(tasks('stubborn', 'a'));
@@ -255,7 +255,7 @@ describe('a session', () => {
     }
   });
 
-  test('that works for long, or waits for others, does not hold up the broker that stops', async () => {
+  test('a session with long-running tasks does not delay a stop', async () => {
     const broker = await hub.start({ ...PATIENT, stop: { deadlineMs: '1h' } });
     const busy = await worker(broker, 'busy');
     await busy.publish(tasks('busy', 'a'));
@@ -264,7 +264,7 @@ describe('a session', () => {
     expect((await busy.goAways.next()).draining).toBe(true);
   });
 
-  test('goes on with what it holds after the broker was started again; what it does not is handed back', async () => {
+  test('after a broker restart a session keeps the leases that it lists, and the others are released', async () => {
     const broker = await hub.start({ ...PATIENT, data: { log: 'file' }, stop: { deadlineMs: '0' } });
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a', 'b'));
@@ -281,7 +281,7 @@ describe('a session', () => {
     expect(await state(broker, 'a', 'worker')).toBe(TaskState.SUCCEEDED);
   });
 
-  test('goes on with what it holds though the broker has given it up, and was started again', async () => {
+  test('a session keeps its leases even if the broker expired it and then restarted', async () => {
     const broker = await hub.start({ ...HASTY, data: { log: 'file' } });
     const before = await worker(broker, 'worker');
     await before.publish(tasks('worker', 'a'));
@@ -302,8 +302,8 @@ describe('a session', () => {
   });
 });
 
-describe('work', () => {
-  test('ends when it is completed, and its result reaches who asked', async () => {
+describe('tasks', () => {
+  test('a completed task ends, and its result reaches the requester', async () => {
     const broker = await hub.start();
     const asker = await worker(broker, 'reply:asker');
     const doer = await worker(broker, 'worker');
@@ -329,7 +329,7 @@ describe('work', () => {
     expect(await state(broker, 'a', 'worker')).toBe(TaskState.SUCCEEDED);
   });
 
-  test('that fails for good is a dead letter, and its requester gets what its worker said', async () => {
+  test("a permanently failed task becomes a dead letter, and the requester gets the worker's error", async () => {
     const broker = await hub.start();
     const agent = await worker(broker, 'worker');
     await agent.attach(2, 'reply:asker');
@@ -361,7 +361,7 @@ describe('work', () => {
     });
   });
 
-  test('that fails is tried again until its attempts are used up', async () => {
+  test('a failed task is retried until its attempts are used up', async () => {
     const broker = await hub.start(PATIENT);
     const agent = await worker(broker, 'worker');
     await agent.attach(2, 'reply:asker');
@@ -381,7 +381,7 @@ describe('work', () => {
     });
   });
 
-  test('that fails waits for as long as its worker or the task says', async () => {
+  test('a retry waits for the delay that the worker or the task specifies', async () => {
     const broker = await hub.start();
     const agent = await worker(broker, 'worker');
     await agent.publish([
@@ -403,13 +403,13 @@ describe('work', () => {
     }
   });
 
-  test('that is handed back returns to the front, and that is no attempt', async () => {
+  test('a released task returns to the front of its queue without counting an attempt', async () => {
     const broker = await hub.start();
     const agent = await worker(broker, 'worker', 1);
     await agent.publish(tasks('worker', 'a', 'b', 'c'));
     agent.release((await agent.delivery()).lease);
     expect((await agent.settled()).refused).toEqual([]);
-    // Until the log says so, it is nobody's: the next one is delivered meanwhile.
+    // The task is withheld until the release is in the log, so the next task is delivered first.
     const b = await agent.delivery();
     agent.complete(b.lease);
     const a = await agent.delivery();
@@ -418,7 +418,7 @@ describe('work', () => {
     expect(await agent.ids(1)).toEqual(['c']);
   });
 
-  test('comes in the order in which it was accepted', async () => {
+  test('tasks are delivered in the order of acceptance', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     const ids = Array.from({ length: 500 }, (_, index) => `t${index}`);
@@ -428,7 +428,7 @@ describe('work', () => {
     expect(await agent.ids(ids.length)).toEqual(ids);
   });
 
-  test('comes by priority, and unspecified is medium', async () => {
+  test('tasks are delivered by priority, and unspecified means medium', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     const { LOW, UNSPECIFIED, MEDIUM, HIGH, CRITICAL, URGENT } = Priority;
@@ -438,7 +438,7 @@ describe('work', () => {
     expect(await agent.ids(6)).toEqual(['p5', 'p4', 'p3', 'p0', 'p2', 'p1']);
   });
 
-  test('is shared by the workers of a capability, and stays within their windows', async () => {
+  test('the workers of a capability share its tasks, within their windows', async () => {
     const broker = await hub.start();
     const one = await worker(broker, 'type:ocr', 3);
     const two = await worker(broker, 'type:ocr', 5);
@@ -453,7 +453,7 @@ describe('work', () => {
     expect(await one.deliveries.take(12)).toHaveLength(12);
   });
 
-  test('goes to the next worker when one lets go of its mailbox, but what that one holds stays its', async () => {
+  test('a detached worker keeps its leases, and new tasks go to the next worker', async () => {
     const broker = await hub.start();
     const leaving = await worker(broker, 'worker', 1);
     await leaving.publish(tasks('worker', 'a', 'b'));
@@ -465,7 +465,7 @@ describe('work', () => {
     expect((await leaving.settled()).refused).toEqual([]);
   });
 
-  test('can be completed once', async () => {
+  test('a task can be completed only once', async () => {
     const broker = await hub.start(PATIENT);
     const agent = await worker(broker, 'worker');
     await agent.publish(tasks('worker', 'a'));
@@ -479,7 +479,7 @@ describe('work', () => {
     expect(await agent.ids(1)).toEqual(['mark']);
   });
 
-  test('may be completed by a worker that lost it, as long as nobody else was faster', async () => {
+  test('a worker that lost its lease can still complete the task, if no other worker has', async () => {
     const broker = await hub.start(PATIENT);
     const slow = await worker(broker, 'worker', 1);
     await slow.publish([{ id: 'a', to: 'worker', maxRunMs: 60_000 }]);
@@ -496,7 +496,7 @@ describe('work', () => {
     expect(await slow.ids(1)).toEqual(['b']);
   });
 
-  test('may run for as long as it is extended', async () => {
+  test('a task may run for as long as its lease is extended', async () => {
     const broker = await hub.start(PATIENT);
     const agent = await worker(broker, 'worker');
     await agent.publish([
@@ -517,7 +517,7 @@ describe('work', () => {
     await agent.aborts.next(({ reason }) => reason === 'the lease has ended');
   });
 
-  test('of types that a worker does not take waits for one that does', async () => {
+  test("a task that a worker's type filter excludes waits for another worker", async () => {
     const broker = await hub.start();
     const painter = await Agent.connect(broker);
     await painter.attach(1, 'studio', { types: ['paint'] });
@@ -531,7 +531,7 @@ describe('work', () => {
     expect(await singer.ids(1)).toEqual(['song']);
   });
 
-  test('of other types does not hold up what is behind it, however much there is', async () => {
+  test('filtered-out tasks do not block the tasks behind them, however many there are', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     const others = Array.from({ length: 500 }, (_, index) => ({
@@ -548,7 +548,7 @@ describe('work', () => {
     expect(await all.ids(others.length)).toEqual(others.map(({ id }) => id));
   });
 
-  test('is copied to listeners beside the workers, and ends with the first copy if there are none', async () => {
+  test('listeners get copies beside the workers; without workers, the first copy ends the task', async () => {
     const broker = await hub.start();
     const doer = await worker(broker, 'worker');
     const ear = await Agent.connect(broker);
@@ -567,7 +567,7 @@ describe('work', () => {
 });
 
 describe('publishing', () => {
-  test('the same id to the same mailbox again has no effect, while it lives and after', async () => {
+  test('republishing an id to the same mailbox has no effect, before and after the task ends', async () => {
     const broker = await hub.start({ ...PATIENT, data: { log: 'file' } });
     const agent = await worker(broker, 'worker');
     expect((await agent.publish(tasks('worker', 'a', 'a'))).refused).toEqual([]);
@@ -587,7 +587,7 @@ describe('publishing', () => {
     ]);
   });
 
-  test('without an id the broker makes one and tells it', async () => {
+  test('the broker assigns and returns an id for a task without one', async () => {
     const broker = await hub.start();
     const agent = await worker(broker, 'worker');
     const { assigned } = await agent.publish([
@@ -599,7 +599,7 @@ describe('publishing', () => {
     expect(await agent.ids(3)).toEqual([assigned[0]!.id, 'mine', assigned[1]!.id]);
   });
 
-  test('later: the task is not delivered before its time', async () => {
+  test('a delayed task is not delivered early', async () => {
     const broker = await hub.start();
     const agent = await worker(broker, 'worker');
     const notBefore = Math.ceil(systemClock.now()) + 300;
@@ -612,7 +612,7 @@ describe('publishing', () => {
     expect(await state(broker, 'much later', 'worker')).toBe(TaskState.DELAYED);
   });
 
-  test('with a deadline: after it the task is a dead letter, never delivered, and its requester knows', async () => {
+  test('a task past its deadline becomes a dead letter without delivery, and its requester is notified', async () => {
     const broker = await hub.start();
     const asker = await worker(broker, 'reply:asker');
     await asker.publish([
@@ -630,7 +630,7 @@ describe('publishing', () => {
     expect(await late.ids(1)).toEqual(['mark']);
   });
 
-  test('to all: every attached agent gets a copy, and the publisher is told how many', async () => {
+  test('a broadcast reaches every attached agent, and the ack has the number of recipients', async () => {
     const broker = await hub.start(PATIENT);
     const agent = await Agent.connect(broker);
     expect((await agent.publish(tasks('*', 'nobody'))).recipients).toMatchObject([{ index: 0, count: 0 }]);
@@ -646,7 +646,7 @@ describe('publishing', () => {
     expect(await agent.ids(1)).toEqual(['mark']);
   });
 
-  test('is acknowledged with what it survives, and refused if that is not enough', async () => {
+  test('an ack states the durability, and a publish that requires more is refused', async () => {
     const memory = await Agent.connect(await hub.start());
     expect((await memory.publish(tasks('worker', 'a'))).durability).toBe(Durability.MEMORY);
     const { refused } = await memory.publish(tasks('worker', 'b'), Durability.STORED);
@@ -656,7 +656,7 @@ describe('publishing', () => {
       Durability.STORED,
     );
     const synced = await Agent.connect(await hub.start({ data: { log: 'file', sync: 'always' } }));
-    // On the only disk that there is.
+    // A single machine can't replicate.
     const { refused: alone } = await synced.publish(tasks('worker', 'a'), Durability.REPLICATED);
     expect(alone).toMatchObject([{ index: 0, code: 9, field: 'durability' }]);
     expect((await synced.publish(tasks('worker', 'a'), Durability.SYNCED)).durability).toBe(
@@ -665,8 +665,8 @@ describe('publishing', () => {
   });
 });
 
-describe('a cancel', () => {
-  test('removes what waits, reaches the worker of what runs, and comes too late for what is done', async () => {
+describe('cancellation', () => {
+  test('a cancel removes a queued task, aborts a running one, and reports an ended one', async () => {
     const broker = await hub.start();
     const agent = await worker(broker, 'worker', 2);
     await agent.attach(2, 'reply:asker');
@@ -696,7 +696,7 @@ describe('a cancel', () => {
     expect(await state(broker, 'runs', 'worker')).toBe(TaskState.CANCELLED);
   });
 
-  test('finds the task without its mailbox, too', async () => {
+  test('a cancel finds a task without its mailbox', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.publish(tasks('worker', 'a'));
@@ -706,25 +706,28 @@ describe('a cancel', () => {
     expect(await cancel('b')).toBe(CancelOutcome.NOT_FOUND);
   });
 
-  test.each([1, 2, 3, 4, 5])('that races a failure has exactly one winner (%i)', async () => {
-    const broker = await hub.start({ ...PATIENT, data: { log: 'file' } });
-    const agent = await worker(broker, 'worker', 1);
-    await agent.publish(tasks('worker', 'a'));
-    const { lease } = await agent.delivery();
-    agent.fail(lease, { retryable: true, error: 'again' });
-    agent.send({ cancel: [{ call: 1n, mailbox: 'worker', taskId: 'a' }] });
-    expect((await agent.cancelAnswers.next()).outcome).toBe(CancelOutcome.CANCELLED);
-    await agent.publish(tasks('worker', 'b', 'c'));
-    const b = await agent.delivery();
-    expect(b.task?.id).toBe('b');
-    agent.complete(b.lease);
-    expect(await agent.ids(1)).toEqual(['c']);
-    expect(await state(broker, 'a', 'worker')).toBe(TaskState.CANCELLED);
-  });
+  test.each([1, 2, 3, 4, 5])(
+    'a race between a cancel and a failure has exactly one winner (%i)',
+    async () => {
+      const broker = await hub.start({ ...PATIENT, data: { log: 'file' } });
+      const agent = await worker(broker, 'worker', 1);
+      await agent.publish(tasks('worker', 'a'));
+      const { lease } = await agent.delivery();
+      agent.fail(lease, { retryable: true, error: 'again' });
+      agent.send({ cancel: [{ call: 1n, mailbox: 'worker', taskId: 'a' }] });
+      expect((await agent.cancelAnswers.next()).outcome).toBe(CancelOutcome.CANCELLED);
+      await agent.publish(tasks('worker', 'b', 'c'));
+      const b = await agent.delivery();
+      expect(b.task?.id).toBe('b');
+      agent.complete(b.lease);
+      expect(await agent.ids(1)).toEqual(['c']);
+      expect(await state(broker, 'a', 'worker')).toBe(TaskState.CANCELLED);
+    },
+  );
 });
 
 describe('results', () => {
-  test('go to the replica of the agent that asked', async () => {
+  test('a result goes to the replica of the agent that published the task', async () => {
     const broker = await hub.start(PATIENT);
     const one = await worker(broker, 'reply:planner');
     const two = await worker(broker, 'reply:planner');
@@ -743,7 +746,7 @@ describe('results', () => {
     expect(second.every((id) => id.startsWith('two-'))).toBe(true);
   });
 
-  test('go to another replica when the one that asked is gone', async () => {
+  test('a result goes to another replica if the publishing one is gone', async () => {
     const broker = await hub.start(HASTY);
     const gone = await worker(broker, 'reply:planner');
     const doer = await worker(broker, 'worker');
@@ -755,7 +758,7 @@ describe('results', () => {
     expect((await other.delivery()).result?.taskId).toBe('a');
   });
 
-  test('of a publish without a session go to any replica, also one that comes later', async () => {
+  test('the result of a unary publish goes to any replica, including a later one', async () => {
     const broker = await hub.start({ ...PATIENT, data: { log: 'file' } });
     await broker.call(Broker.method.publish, { tasks: [{ id: 'a', to: 'worker', requester: 'planner' }] });
     const doer = await worker(broker, 'worker');
@@ -767,7 +770,7 @@ describe('results', () => {
     expect((await planner.delivery()).result?.taskId).toBe('a');
   });
 
-  test('are delivered again until they are acknowledged', async () => {
+  test('a result is redelivered until it is acknowledged', async () => {
     const broker = await hub.start(HASTY);
     const first = await worker(broker, 'reply:planner');
     const doer = await worker(broker, 'worker');
@@ -786,7 +789,7 @@ describe('results', () => {
 });
 
 describe('progress', () => {
-  test('goes to the session that asked, else to the others of its agent, and shows on the task', async () => {
+  test("progress goes to the publishing session or else to the agent's other sessions, and shows on the task", async () => {
     const broker = await hub.start(HASTY);
     const asker = await worker(broker, 'reply:planner');
     const replica = await worker(broker, 'reply:planner');
@@ -814,8 +817,8 @@ describe('progress', () => {
   });
 });
 
-describe('nothing stays for ever', () => {
-  test('a task that nobody takes is a dead letter in the end', async () => {
+describe('retention', () => {
+  test('an unclaimed task eventually becomes a dead letter', async () => {
     const broker = await hub.start({ retention: { taskMs: '1s' } });
     const asker = await worker(broker, 'reply:asker');
     await asker.publish([{ id: 'a', to: 'worker', requester: 'asker' }]);
@@ -826,7 +829,7 @@ describe('nothing stays for ever', () => {
     });
   });
 
-  test('neither do results and dead letters', async () => {
+  test('results and dead letters expire', async () => {
     const broker = await hub.start({ retention: { resultMs: '1s', deadLetterMs: '1s' } });
     const agent = await worker(broker, 'worker');
     await agent.publish([{ id: 'a', to: 'worker', requester: 'asker' }]);
@@ -840,7 +843,7 @@ describe('nothing stays for ever', () => {
     await until(async () => (await list()).length === 0);
   });
 
-  test('and there are only so many of them: the oldest go first', async () => {
+  test('above their count limit, the oldest results and dead letters are removed', async () => {
     const broker = await hub.start({ retention: { deadPerMailbox: 3, resultsPerMailbox: 2 } });
     const agent = await worker(broker, 'worker');
     const ids = ['a', 'b', 'c', 'd', 'e', 'f'];
@@ -860,8 +863,8 @@ describe('nothing stays for ever', () => {
   });
 });
 
-describe('every limit is named by what it refuses', () => {
-  test('limits.taskBytes, for tasks and results; trying again makes no sense', async () => {
+describe('a refusal names its limit', () => {
+  test('limits.taskBytes refuses tasks and results as not retryable', async () => {
     const broker = await hub.start({ limits: { taskBytes: '1KiB' } });
     const agent = await worker(broker, 'worker');
     const big = Buffer.alloc(2000);
@@ -886,7 +889,7 @@ describe('every limit is named by what it refuses', () => {
     expect((await agent.settled()).refused).toEqual([]);
   });
 
-  test('limits.batchTasks: the rest of the batch', async () => {
+  test('limits.batchTasks refuses the rest of the batch', async () => {
     const broker = await hub.start({ limits: { batchTasks: 2 } });
     const agent = await Agent.connect(broker);
     const { refused } = await agent.publish(tasks('worker', 'a', 'b', 'c', 'd'));
@@ -915,7 +918,7 @@ describe('every limit is named by what it refuses', () => {
     await until(async () => (await refusalOf(agent, { id: 'again', to: 'worker' })) === undefined);
   });
 
-  test('limits.mailboxes', async () => {
+  test('limits.mailboxes refuses a new mailbox', async () => {
     const broker = await hub.start({ limits: { mailboxes: 4 } });
     const agent = await Agent.connect(broker);
     const names = Array.from({ length: 40 }, (_, index) => `agent-${index}`);
@@ -928,7 +931,7 @@ describe('every limit is named by what it refuses', () => {
     expect(await refusalOf(agent, { id: 'known', to: 'agent-0' })).toBeUndefined();
   });
 
-  test('limits.memoryHighWaterBytes', async () => {
+  test('limits.memoryHighWaterBytes refuses new tasks', async () => {
     const broker = await hub.start({ limits: { memoryHighWaterBytes: '64MiB' } });
     const agent = await Agent.connect(broker);
     let refusal: Refusal | undefined;
@@ -936,7 +939,7 @@ describe('every limit is named by what it refuses', () => {
     expect(refusal).toMatchObject({ code: 8, limit: 'limits.memoryHighWaterBytes', retryAfterMs: 1000 });
   });
 
-  test('limits.sessions', async () => {
+  test('limits.sessions refuses a new session', async () => {
     const broker = await hub.start({ limits: { sessions: 1 } });
     const first = await Agent.connect(broker);
     const second = Agent.open(broker);
@@ -950,7 +953,7 @@ describe('every limit is named by what it refuses', () => {
     expect((await Agent.connect(broker)).welcome?.resumed).toBe(false);
   });
 
-  test('limits.attachmentsPerSession and limits.agentsPerSession', async () => {
+  test('limits.attachmentsPerSession and limits.agentsPerSession refuse an attachment', async () => {
     const broker = await hub.start({ limits: { attachmentsPerSession: 3, agentsPerSession: 2 } });
     const agent = await Agent.connect(broker);
     expect((await agent.attach(1, 'a')).code).toBe(0);
@@ -965,7 +968,7 @@ describe('every limit is named by what it refuses', () => {
     expect((await agent.attach(4, 'c')).code).toBe(0);
   });
 
-  test('limits.window is not refused but kept', async () => {
+  test('limits.window caps a window instead of refusing it', async () => {
     const broker = await hub.start({ limits: { window: 3 } });
     const agent = await worker(broker, 'worker', 1000);
     await agent.publish(tasks('worker', 'a', 'b', 'c', 'd'));
@@ -976,8 +979,8 @@ describe('every limit is named by what it refuses', () => {
   });
 });
 
-describe('who asks', () => {
-  test('sees a task in each of its states', async () => {
+describe('queries', () => {
+  test('GetTask shows a task in each of its states', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker, { client: 'test' });
     await agent.publish([
@@ -1017,7 +1020,7 @@ describe('who asks', () => {
     });
   });
 
-  test('gets tasks in pages, by mailbox, state, type and requester', async () => {
+  test('ListTasks pages and filters by mailbox, state, type and requester', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     const all = Array.from({ length: 50 }, (_, index) => ({
@@ -1050,7 +1053,7 @@ describe('who asks', () => {
     expect(running.map(({ id }) => id)).toEqual(['x']);
   });
 
-  test('gets the tasks of one agent, and not of another one whose name only ends with a number', async () => {
+  test('ListTasks does not mistake an agent whose name ends with a number for a partition', async () => {
     const broker = await hub.start({ shards: 1 });
     const agent = await Agent.connect(broker);
     await agent.publish([
@@ -1061,7 +1064,7 @@ describe('who asks', () => {
     expect(tasks.map(({ id }) => id)).toEqual(['mine']);
   });
 
-  test('learns where a mailbox is, and who the cluster is', async () => {
+  test('Locate and DescribeCluster report the owner of a mailbox and the brokers', async () => {
     const broker = await hub.start({ shards: 8, data: { log: 'file' } });
     const { shard, broker: id } = await broker.call(Broker.method.locate, { mailbox: 'worker' });
     expect({ shard, id }).toEqual({ shard: broker.broker.shardOf('worker'), id: broker.broker.id });

@@ -64,7 +64,7 @@ function publish(broker: TestBroker, id: string): Promise<unknown> {
   return broker.call(Broker.method.publish, { tasks }, as(PLANNER));
 }
 
-test('leases hold at every broker: what one gave is settled through another, and kept over a change of broker', async () => {
+test('a lease can be settled through any broker, and survives a change of broker', async () => {
   const worker = await Agent.connect(other, {}, WORKER);
   await worker.attach(1, 'worker');
   for (const id of ['a', 'b', 'c']) await publish(other, id);
@@ -89,7 +89,7 @@ test('leases hold at every broker: what one gave is settled through another, and
   for (let settled = 0; settled < 2; settled++) expect((await again.settled()).refused).toEqual([]);
 });
 
-test('a session is not taken over at another broker by somebody else', async () => {
+test("another principal can't take over a session at another broker", async () => {
   const worker = await Agent.connect(other, {}, WORKER);
   await worker.attach(1, 'worker');
   const thief = Agent.open(owner, SPY);
@@ -97,7 +97,7 @@ test('a session is not taken over at another broker by somebody else', async () 
   expect(await thief.status).toMatchObject({ code: PERMISSION_DENIED });
 });
 
-test('tasks are shown and cancelled through every broker for who may, whatever others call theirs', async () => {
+test('every broker shows and cancels a task for its authorized caller, despite other tasks with the same id', async () => {
   await publish(other, 'job');
   for (const broker of [owner, other]) {
     const spy = { tasks: [{ to: 'spy', id: 'job' }] };

@@ -72,8 +72,8 @@ async function ending(call: Promise<unknown>): Promise<{ code: number; details: 
   }
 }
 
-describe('a session', () => {
-  test('is the agents that its principal may be, and no others', async () => {
+describe('authorization of sessions', () => {
+  test('a session can attach only as the agents that its principal may act as', async () => {
     const broker = await start();
     const spy = await Agent.connect(broker, {}, SPY);
     expect(await spy.attach(1, 'spy')).toMatchObject({ code: OK });
@@ -92,7 +92,7 @@ describe('a session', () => {
     expect(await spy.attach(6, 'spy', { agent: 'worker' })).toMatchObject({ code: PERMISSION_DENIED });
   });
 
-  test('publishes where its principal may, and in no other name', async () => {
+  test('a session can publish only to permitted mailboxes, and only as a permitted requester', async () => {
     const broker = await start();
     const worker = await Agent.connect(broker, {}, WORKER);
     const { refused } = await worker.publish([
@@ -110,7 +110,7 @@ describe('a session', () => {
     expect(refused[1]?.message).toContain('names planner as the requester');
   });
 
-  test('is resumed by nobody else', async () => {
+  test("another principal can't resume a session", async () => {
     const broker = await start();
     const worker = await Agent.connect(broker, {}, WORKER);
     const thief = Agent.open(broker, SPY);
@@ -120,7 +120,7 @@ describe('a session', () => {
     expect(again.welcome?.resumed).toBe(true);
   });
 
-  test('is resumed by nobody else after a restart of the broker either, and by its own principal', async () => {
+  test('after a broker restart, only its own principal can resume a session', async () => {
     const broker = await start({ data: { log: 'file' } });
     const worker = await Agent.connect(broker, {}, WORKER);
     const { sessionId } = worker;
@@ -132,7 +132,7 @@ describe('a session', () => {
     expect(again.welcome?.resumed).toBe(true);
   });
 
-  test('completes what it was given, and not what was published beside it', async () => {
+  test("a session can't settle a task that was appended together with its own", async () => {
     const broker = await start({ shards: 1 });
     const planner = await Agent.connect(broker, {}, PLANNER);
     const worker = await Agent.connect(broker, {}, WORKER);
@@ -157,7 +157,7 @@ describe('a session', () => {
       spy.complete(stolen, { payload: Buffer.from('forged') });
       expect((await spy.settled()).refused).toHaveLength(1);
     }
-    // Nor by saying that it has held it all along.
+    // Listing the lease on resume does not work either.
     await spy.drop();
     const back = await Agent.connect(
       broker,
@@ -174,7 +174,7 @@ describe('a session', () => {
     expect((await back.settled()).refused).toEqual([]);
   });
 
-  test('loses what is taken from its principal, and goes on with the rest', async () => {
+  test('a session loses the attachments that a policy change revokes, and keeps the rest', async () => {
     const broker = await start();
     const worker = await Agent.connect(broker, {}, WORKER);
     await worker.attach(1, 'worker');
@@ -186,7 +186,7 @@ describe('a session', () => {
     expect(await worker.ids(1)).toEqual(['a']);
   });
 
-  test('gets it back when the policy allows it again, without being started anew', async () => {
+  test('a revoked attachment is restored without a restart when the policy allows it again', async () => {
     const broker = await start();
     const told: string[] = [];
     const tell = (_fields: object, message: string): void => void told.push(message);
@@ -199,7 +199,7 @@ describe('a session', () => {
     const done: string[] = [];
     await hub.work({ capability: 'ocr' }, (task) => void done.push(task.id));
     put('policy.yaml', POLICY.replace("work: ['type:ocr'], ", ''));
-    await until(() => told.some((message) => message.startsWith('detached, until a policy allows it')));
+    await until(() => told.some((message) => message.startsWith('detached until the policy allows')));
     await broker.call(Broker.method.publish, { tasks: [{ to: 'type:ocr', id: 'a' }] }, as(PLANNER));
     expect(done).toEqual([]);
     put('policy.yaml', POLICY);
@@ -207,7 +207,7 @@ describe('a session', () => {
     expect(done).toEqual(['a']);
   });
 
-  test('a policy with a fault leaves the former one in force', async () => {
+  test('an invalid policy leaves the previous one in force', async () => {
     const broker = await start();
     const worker = await Agent.connect(broker, {}, WORKER);
     put('policy.yaml', 'rules: [{ who: [], everything: yes }]');
@@ -222,7 +222,7 @@ describe('a session', () => {
   });
 });
 
-describe('calls about tasks', () => {
+describe('authorization of task RPCs', () => {
   let broker: TestBroker;
 
   beforeEach(async () => {
@@ -231,7 +231,7 @@ describe('calls about tasks', () => {
     await broker.call(Broker.method.publish, { tasks }, as(PLANNER));
   });
 
-  test('show a task to who asked for it and to whom it is for, and to nobody else', async () => {
+  test('only the requester and the addressee can see a task', async () => {
     for (const token of [PLANNER, WORKER, ADMIN]) {
       const named = await broker.call(Broker.method.getTask, { taskId: 'job', mailbox: 'worker' }, as(token));
       const unnamed = await broker.call(
@@ -248,7 +248,7 @@ describe('calls about tasks', () => {
     expect(await spied({ taskId: 'job' })).toMatchObject({ code: NOT_FOUND });
   });
 
-  test('show a kept result to who may read the results of its requester, and to no worker', async () => {
+  test("a kept result is shown to readers of the requester's results, and not to workers", async () => {
     const tasks = [{ to: 'worker', id: 'kept', requester: 'planner', keepResult: true }];
     await broker.call(Broker.method.publish, { tasks }, as(PLANNER));
     const worker = await Agent.connect(broker, {}, WORKER);
@@ -269,7 +269,7 @@ describe('calls about tasks', () => {
     });
   });
 
-  test('show a task although somebody else has made one of the same id', async () => {
+  test('a caller finds its task even if another principal has used the same id', async () => {
     await broker.call(Broker.method.publish, { tasks: [{ to: 'spy', id: 'job' }] }, as(SPY));
     const mine = await broker.call(Broker.method.getTask, { taskId: 'job' }, as(SPY));
     expect(mine.task?.mailbox).toBe('spy');
@@ -277,7 +277,7 @@ describe('calls about tasks', () => {
     expect(theirs.task?.mailbox).toBe('worker');
   });
 
-  test('cancel for who asked, and for nobody else', async () => {
+  test('only the requester can cancel a task', async () => {
     const cancel = (request: object, token: string) =>
       broker.call(Broker.method.cancelTask, request, as(token));
     const at = { taskId: 'job', mailbox: 'worker' };
@@ -292,7 +292,7 @@ describe('calls about tasks', () => {
     expect((await cancel(at, PLANNER)).outcome).toBe(CancelOutcome.TOO_LATE);
   });
 
-  test('list what may be read, and hide which session holds it', async () => {
+  test('ListTasks shows only readable tasks, and hides their sessions', async () => {
     const list = (request: object, token: string) => broker.call(Broker.method.listTasks, request, as(token));
     const worker = await Agent.connect(broker, {}, WORKER);
     await worker.attach(1, 'worker');
@@ -312,7 +312,7 @@ describe('calls about tasks', () => {
     }
   });
 
-  test('let those watch a mailbox who may read it', async () => {
+  test('watching a mailbox needs the permission to read it', async () => {
     const watch = (mailbox: string, token: string) =>
       ending(broker.call(Broker.method.watchTasks, { mailbox }, as(token)));
     for (const token of [WORKER, ADMIN]) expect((await watch('worker', token)).code).toBe(OK);
@@ -320,7 +320,7 @@ describe('calls about tasks', () => {
     expect((await watch('reply:worker', WORKER)).details).toContain('must be an agent or type:…');
   });
 
-  test('replay and purge dead letters of an own mailbox, and of no other', async () => {
+  test('an agent can replay and purge only the dead letters of its own mailboxes', async () => {
     const worker = await Agent.connect(broker, {}, WORKER);
     await worker.attach(1, 'worker');
     worker.fail((await worker.delivery()).lease, { error: 'no' });
@@ -336,7 +336,7 @@ describe('calls about tasks', () => {
     expect((await worker.delivery()).task?.id).toBe('job');
   });
 
-  test('list the dead letters of a capability for who may read them, and not for its workers', async () => {
+  test('the dead letters of a capability are listed for their readers, and not for its workers', async () => {
     await broker.call(Broker.method.publish, { tasks: [{ to: 'type:ocr', id: 'scan' }] }, as(PLANNER));
     const worker = await Agent.connect(broker, {}, WORKER);
     await worker.attach(1, 'type:ocr');
@@ -350,8 +350,8 @@ describe('calls about tasks', () => {
   });
 });
 
-describe('the event bus', () => {
-  test('streams only what is for an agent that its caller may be', async () => {
+describe('authorization on the event bus', () => {
+  test('a caller can subscribe only as an agent that it may act as', async () => {
     const broker = await start();
     const { subscribeToTasks, subscribeToTaskResults, subscribeToTaskProgress } = EventBus.method;
     const spied = [
@@ -362,7 +362,7 @@ describe('the event bus', () => {
     for (const stream of spied) expect((await stream.status).code).toBe(PERMISSION_DENIED);
   });
 
-  test('takes results of who was asked, and of nobody else', async () => {
+  test('only the addressee can publish the result of a task', async () => {
     const broker = await start();
     const results = broker.subscribe(
       EventBus.method.subscribeToTaskResults,
@@ -381,7 +381,7 @@ describe('the event bus', () => {
       );
     expect(await report('worker', 'job', SPY)).toMatchObject({ code: PERMISSION_DENIED });
     expect(await report('spy', 'job', SPY)).toMatchObject({ code: NOT_FOUND });
-    // A result of a task that nobody knows would go to every open stream.
+    // The result of an unknown task would be broadcast to every open stream.
     expect(await report('spy', 'unheard-of', SPY)).toMatchObject({ code: NOT_FOUND });
     expect(await report('worker', 'job', WORKER)).toMatchObject({ code: OK });
     expect(await results.next()).toMatchObject({ taskId: 'job', executorAgentId: 'worker' });
@@ -392,7 +392,7 @@ describe('the event bus', () => {
     results.cancel();
   });
 
-  test('ends a stream whose agent was taken from its caller', async () => {
+  test('a stream ends when a policy change revokes its agent', async () => {
     const broker = await start();
     const stream = broker.subscribe(
       EventBus.method.subscribeToTasks,
@@ -405,19 +405,19 @@ describe('the event bus', () => {
   });
 });
 
-test('a token that is taken out of its file lets nobody in any more, and ends the sessions of its holder', async () => {
+test('a token that is removed from its file is refused, and its sessions end', async () => {
   const broker = await start({ session: { heartbeatMs: '100ms', graceMs: '200ms' } });
   const worker = await Agent.connect(broker, {}, WORKER);
   const planner = await Agent.connect(broker, {}, PLANNER);
   put('tokens', `${PLANNER} planner\n`);
   const call = () => broker.call(Broker.method.publish, { tasks: [{ to: 'planner' }] }, as(WORKER));
   await until(async () => (await ending(call())).code === UNAUTHENTICATED);
-  expect((await worker.goAways.next()).reason).toContain('withdrawn');
+  expect((await worker.goAways.next()).reason).toContain('revoked');
   expect((await worker.status).code).toBe(UNAUTHENTICATED);
   expect((await planner.publish([{ to: 'worker' }])).refused).toEqual([]);
 });
 
-test('a token that is replaced by another one of the same name keeps its thief no session, and its holder goes on', async () => {
+test('rotating a token ends the sessions of the old token, while the holder of the new one continues', async () => {
   const broker = await start({ session: { heartbeatMs: '100ms', graceMs: '2s' } });
   const other = 'another-token-01234';
   const holder = await Agent.connect(broker, {}, WORKER);
@@ -426,7 +426,7 @@ test('a token that is replaced by another one of the same name keeps its thief n
   await broker.call(Broker.method.publish, { tasks: [{ to: 'worker', id: 'a' }] }, as(PLANNER));
   const { lease } = await holder.delivery();
   put('tokens', TOKENS.replace(`${WORKER} worker`, `${other} worker`));
-  expect((await holder.goAways.next()).reason).toContain('withdrawn');
+  expect((await holder.goAways.next()).reason).toContain('revoked');
   const back = { sessionId: holder.sessionId, incarnation: 1, inFlight: [lease] };
   const resumed = await Agent.connect(broker, back, other);
   resumed.complete(lease);
@@ -435,7 +435,7 @@ test('a token that is replaced by another one of the same name keeps its thief n
   expect((await resumed.publish([{ to: 'planner' }])).refused).toEqual([]);
 });
 
-test('a file that has no administrators left makes nobody on this machine one', async () => {
+test('an empty admin tokens file does not make local callers administrators', async () => {
   const adminTokensFile = put('admins', `${ADMIN} root\n`);
   const broker = await start({ auth: { adminTokensFile } });
   const stats = (metadata = {}) => ending(broker.call(Admin.method.stats, {}, metadata));
@@ -445,7 +445,7 @@ test('a file that has no administrators left makes nobody on this machine one', 
   expect((await stats()).code).toBe(PERMISSION_DENIED);
 });
 
-test('a group that a token loses is lost to the session that was opened with it, which goes on', async () => {
+test('a session loses the groups that are removed from its token, and stays open', async () => {
   const policyFile = put(
     'groups.yaml',
     `{ rules: [{ who: ['group:ops'], be: [boss, spy] }, { who: ['*'], be: [spy] }] }`,

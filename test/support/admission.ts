@@ -1,32 +1,61 @@
-import type { Broker } from '../../src/broker/broker.ts';
+import { NamespaceQuotas } from '../../src/api/quotas/namespace-quotas.ts';
+import { Quotas } from '../../src/api/quotas/quotas.ts';
+import type { SessionAcceptorOptions } from '../../src/api/sessions/acceptor.ts';
+import { SessionAcceptor } from '../../src/api/sessions/acceptor.ts';
+import { Publisher } from '../../src/api/tasks/publisher.ts';
 import type { Caller } from '../../src/auth/access-control.ts';
-import type { TaskLookup } from '../../src/api/tasks/lookup.ts';
-import { ANONYMOUS } from '../../src/auth/policy/principal.ts';
-import { NamespaceMapper } from '../../src/wire/native/namespace-mapper.ts';
 import { Permissions } from '../../src/auth/policy/permissions.ts';
+import { ANONYMOUS } from '../../src/auth/policy/principal.ts';
+import type { Logger } from '../../src/std/logger.ts';
+import { silent } from '../../src/std/logger.ts';
+import { NamespaceMapper } from '../../src/wire/native/namespace-mapper.ts';
 
-const rights = Permissions.of(ANONYMOUS, undefined);
+const permissions = Permissions.of(ANONYMOUS, undefined);
 
-/** Admits a caller to everything that agents may do, for tests that are not about access. */
+/** A caller that may do everything, for tests that are not about authorization. */
 export const ANYBODY: Caller = {
   names: NamespaceMapper.of(''),
   isolated: false,
   principal: ANONYMOUS,
   peer: 'test',
-  actor: { who: 'anonymous', peer: 'test' },
-  permissions: rights,
-  currentPermissions: () => rights,
+  permissions,
+  currentPermissions: () => permissions,
   isStillValid: () => true,
   require() {},
   refuse(refusal) {
     throw refusal;
   },
-  guard: () => undefined,
+  guard: () => () => undefined,
+  audited: (_operation, _target, run) => run(),
 };
 
-/** Cancels tasks for that caller. */
-export function finderOf(broker: Broker): Pick<TaskLookup, 'cancel'> {
-  return {
-    cancel: ({ mailbox, taskId, reason }, _by, done) => broker.cancel(mailbox, taskId, reason, done),
-  };
+interface AcceptorSettings extends Pick<SessionAcceptorOptions, 'broker' | 'clock' | 'random' | 'settings'> {
+  readonly maxSessions: number;
+  readonly namespaceQuotas?: NamespaceQuotas;
+  readonly logger?: Logger;
+}
+
+/** The session acceptor of a simulated broker. Principals have no limits, and every caller may cancel every task. */
+export function createAcceptor(settings: AcceptorSettings): SessionAcceptor {
+  const { broker, clock, maxSessions, logger = silent } = settings;
+  const quotas = new Quotas({
+    broker,
+    clock,
+    logger,
+    namespaceQuotas: settings.namespaceQuotas ?? new NamespaceQuotas({ broker, clock }),
+    limits: {
+      sessions: maxSessions,
+      sessionsPerPrincipal: 0,
+      agentsPerPrincipal: 0,
+      queuedBytesPerPrincipal: 0,
+    },
+  });
+  return new SessionAcceptor({
+    ...settings,
+    quotas,
+    publisher: new Publisher(broker, quotas),
+    lookup: {
+      cancel: ({ mailbox, taskId, reason }, _caller, done) => broker.cancel(mailbox, taskId, reason, done),
+    },
+  });
 }

@@ -30,10 +30,7 @@ import { Inbox } from './inbox.ts';
 type FrameInit = MessageInitShape<typeof ClientFrameSchema>;
 type TaskInit = MessageInitShape<typeof TaskSchema>;
 
-/**
- * A session whose client only speaks frames: it sends what the test tells it to send, and does nothing by itself, such
- * as answering heartbeats.
- */
+/** A frame-level session client. It sends only what the test tells it to, and does not even send heartbeats. */
 export class Agent {
   readonly welcomes = new Inbox<Welcome>();
   readonly attachments = new Inbox<{ attachment: number; limit: string; code: number; message: string }>();

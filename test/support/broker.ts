@@ -95,7 +95,7 @@ export class TestBroker {
       grpc: { port: 0, ...section('grpc') },
       http: { port: 0, ...section('http') },
       data: { log: 'memory', dir, ...section('data') },
-      // An `Agent` sends no heartbeats, and its session must not be taken for lost on a busy machine.
+      // An `Agent` sends no heartbeats, and its session must not time out on a busy machine.
       session: { timeoutMs: '10m', ...section('session') },
       stop: { deadlineMs: '300ms', ...section('stop') },
     });

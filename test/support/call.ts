@@ -1,9 +1,10 @@
 import { EventEmitter } from 'node:events';
 import type { Respond, ServerCall, Status } from '../../src/transport/grpc/call.ts';
 
-/** A call whose client says what the test tells it to, for as long as it is read, and takes what it is told to. */
+/** A gRPC call for which the test acts as the client. */
 export class TestCall extends EventEmitter {
   readonly cancelled = false;
+  readonly metadata = { get: (): string[] => [] };
   readonly request: unknown;
   readonly written: { readonly message: unknown; readonly taken: (() => void) | undefined }[] = [];
   status: Status | undefined;
@@ -12,6 +13,10 @@ export class TestCall extends EventEmitter {
   constructor(request?: unknown) {
     super();
     this.request = request;
+  }
+
+  getPath(): string {
+    return '/test';
   }
 
   getPeer(): string {
@@ -40,7 +45,7 @@ export class TestCall extends EventEmitter {
     this.paused = false;
   }
 
-  /** The client sends a message, if it may. */
+  /** Sends a request message, unless the call is paused. */
   say(message: unknown): void {
     if (!this.paused) this.emit('data', message);
   }

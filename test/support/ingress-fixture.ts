@@ -9,7 +9,7 @@ import { silent } from '../../src/std/logger.ts';
 import { systemClock } from '../../src/std/system.ts';
 import type { Policy } from '../../src/auth/policy/policy.ts';
 
-/** What a test can set of a {@link Authenticator}. */
+/** The settings of a test's {@link Authenticator}. */
 export interface LockSettings {
   readonly tokens?: readonly string[];
   readonly adminTokens?: readonly string[];
@@ -18,7 +18,7 @@ export interface LockSettings {
   readonly insecure?: boolean;
 }
 
-/** A lock with these settings. */
+/** An authenticator with these settings. */
 export function lockOf(settings: LockSettings): Authenticator {
   const { tokens = [], adminTokens = [], issuers = [], certificates = 'none', insecure = false } = settings;
   const agents = [listedTokens(tokens, 'agent')];
@@ -33,7 +33,7 @@ export function lockOf(settings: LockSettings): Authenticator {
   });
 }
 
-/** A door with such a lock, and a policy. */
+/** Access control with these settings and a policy. */
 export function doorOf(settings: LockSettings, policy?: Policy, logger: Logger = silent): AccessControl {
   const metrics = new Metrics({ clock: systemClock, taskTypes: 1 });
   return new AccessControl({

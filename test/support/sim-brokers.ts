@@ -4,10 +4,9 @@ import { Broker } from '../../src/broker/broker.ts';
 import { BusPeers } from '../../src/cluster/bus-peers.ts';
 import { Links } from '../../src/cluster/links.ts';
 import { Membership } from '../../src/cluster/membership.ts';
-import { SessionAcceptor } from '../../src/api/sessions/acceptor.ts';
+import type { SessionAcceptor } from '../../src/api/sessions/acceptor.ts';
 import type { Caller } from '../../src/auth/access-control.ts';
 import type { Connection } from '../../src/api/sessions/acceptor.ts';
-import { NamespaceQuotas } from '../../src/api/quotas/namespace-quotas.ts';
 import { MemoryLog } from '../../src/log/memory.ts';
 import { Metrics } from '../../src/obs/metrics.ts';
 import type { HubError } from '../../src/std/errors.ts';
@@ -16,7 +15,8 @@ import { silent } from '../../src/std/logger.ts';
 import { Namespaces } from '../../src/auth/policy/namespaces.ts';
 import type { ServerFrame } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema, ServerFrameSchema } from '../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { ANYBODY, finderOf } from './admission.ts';
+import { NamespaceQuotas } from '../../src/api/quotas/namespace-quotas.ts';
+import { ANYBODY, createAcceptor } from './admission.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
 import { SimBus } from './sim-bus.ts';
@@ -27,7 +27,7 @@ type Saying = MessageInitShape<typeof ClientFrameSchema>;
 /** The grace period of sessions, in milliseconds. */
 export const GRACE_MS = 10_000;
 
-/** Complete brokers on one virtual clock and one log, with clients played by a test. */
+/** Complete brokers on one virtual clock and one log, with clients that the test drives. */
 export class SimBrokers {
   readonly random = new SeededRandom(1);
   readonly clock = new VirtualClock();
@@ -35,7 +35,7 @@ export class SimBrokers {
   readonly brokers: SimBroker[] = [];
   readonly log: MemoryLog;
   readonly store: SimStore;
-  /** The largest task that they accept, in bytes. */
+  /** The maximum size of a task, in bytes. */
   readonly taskBytes: number;
   readonly namespaces: Namespaces;
 
@@ -62,7 +62,7 @@ export class SimBrokers {
     return this.brokers.find(({ broker }) => broker.ownerOf(mailbox))!;
   }
 
-  /** A broker that is none of these. */
+  /** A broker other than these. */
   otherThan(...those: SimBroker[]): SimBroker {
     return this.brokers.find((broker) => !those.includes(broker))!;
   }
@@ -78,7 +78,7 @@ export class SimBrokers {
 export class SimBroker {
   readonly broker: Broker;
   readonly door: SessionAcceptor;
-  /** The warnings that its door has logged. */
+  /** The warnings that its session acceptor has logged. */
   readonly warnings: object[] = [];
 
   constructor({ clock, random, bus, store, log, taskBytes, namespaces }: SimBrokers, id: string) {
@@ -135,9 +135,8 @@ export class SimBroker {
       },
     });
     const tenants = new NamespaceQuotas({ broker: this.broker, clock, namespaces: () => namespaces });
-    this.door = new SessionAcceptor({
-      tenants,
-      finder: finderOf(this.broker),
+    this.door = createAcceptor({
+      namespaceQuotas: tenants,
       broker: this.broker,
       clock,
       random,
@@ -165,7 +164,7 @@ export class SimBroker {
   }
 }
 
-/** A client's connection: sends what the test tells it to send, and keeps what it receives. */
+/** A client's connection: sends the frames that the test gives it, and records the frames that it receives. */
 export class SimClient {
   readonly told: ServerFrame[] = [];
   error: HubError | undefined;
@@ -175,7 +174,7 @@ export class SimClient {
   private readonly connection: Connection;
 
   constructor(door: SessionAcceptor, first: Saying, admission: Caller) {
-    this.connection = door.enter(
+    this.connection = door.accept(
       {
         peer: 'test',
         busy: false,
@@ -197,7 +196,7 @@ export class SimClient {
     this.sayBytes(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, frame))));
   }
 
-  /** Sends the bytes of a frame as they are, so that its parts can be in any order. */
+  /** Sends a serialized frame unchanged, so that its fields can be in any order. */
   sayBytes(frame: Buffer): void {
     if (this.ended) return;
     try {
@@ -209,13 +208,13 @@ export class SimClient {
     }
   }
 
-  /** It reads again. */
+  /** Resumes reading. */
   read(): void {
     this.reads = true;
     this.connection.drained();
   }
 
-  /** Whether the broker reads from it. */
+  /** Whether the broker is reading from this connection. */
   get heard(): boolean {
     return !this.connection.behind;
   }

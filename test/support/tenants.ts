@@ -72,7 +72,7 @@ export async function twoTenants(near: TestBroker, far: TestBroker): Promise<voi
       ['type:ocr', 'scan', 'planner', `secret of ${token}`],
       ['worker', 'job', 'planner', `secret of ${token}`],
     ]);
-    // While the task runs, everybody finds and lists only their own.
+    // While the task runs, each namespace finds and lists only its own.
     for (const broker of [near, far]) {
       const { task } = await broker.call(
         Broker.method.getTask,

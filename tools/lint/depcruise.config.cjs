@@ -1,33 +1,56 @@
 /**
- * Who may import whom. A folder may import from itself, the folders named here, and packages. The roots (src/cli,
- * src/workers, and the files in src itself) put the parts together, and may import everything.
+ * Allowed imports. A folder may import from itself, from the folders and files listed here, and from packages. src/cli
+ * may import everything.
  */
-const SEES = {
+const LOWER_LAYERS = ['std', 'core', 'wire'];
+const ALLOWED = {
   std: [],
   core: ['std'],
-  trust: ['std', 'core'],
   wire: ['std', 'core'],
   config: ['std'],
-  obs: ['std', 'wire/capacity.ts', 'wire/trace-context.ts'],
   nats: ['std'],
-  log: ['std', 'core', 'wire', 'nats'],
-  cluster: ['std', 'core', 'wire', 'nats'],
-  grpc: ['std'],
-  broker: ['std', 'core', 'wire', 'log', 'cluster', 'obs'],
-  edge: ['std', 'core', 'trust', 'wire', 'log', 'cluster', 'grpc', 'broker', 'obs', 'config'],
-  client: ['std', 'core', 'wire'],
+  obs: [
+    'std',
+    'wire/documents/capacity.ts',
+    'wire/native/trace-context.ts',
+    'wire/native/status.ts',
+    'wire/gen',
+  ],
+  client: LOWER_LAYERS,
+  log: [...LOWER_LAYERS, 'nats'],
+  cluster: [...LOWER_LAYERS, 'nats'],
+  transport: ['std', 'wire', 'obs', 'config'],
+  auth: [...LOWER_LAYERS, 'obs', 'config', 'transport/call-info.ts', 'transport/local-caller.ts'],
+  'auth/policy': ['std', 'core'],
+  broker: [...LOWER_LAYERS, 'log', 'cluster', 'obs'],
+  api: [...LOWER_LAYERS, 'log', 'cluster', 'obs', 'broker', 'auth', 'transport/call-info.ts'],
+  frontend: [...LOWER_LAYERS, 'api', 'transport', 'client', 'config/kinds.ts', 'obs/internal-errors.ts'],
+  server: [
+    ...LOWER_LAYERS,
+    'config',
+    'nats',
+    'obs',
+    'log',
+    'cluster',
+    'transport',
+    'auth',
+    'broker',
+    'api',
+    'frontend',
+  ],
 };
 
 // nkeys.ts uses node:crypto, but its signatures depend only on its arguments.
-const PURE = '^src/(std/(?!(system|nkeys)\\.ts)|core/|trust/|wire/)';
+const PURE = '^src/(std/(?!(system|nkeys)\\.ts)|core/|auth/policy/|wire/)';
 
-const direction = Object.entries(SEES).map(([folder, sees]) => ({
-  name: `${folder}-sees-only-${['itself', ...sees].join('-').replaceAll('/', '-')}`,
+const direction = Object.entries(ALLOWED).map(([folder, allowed]) => ({
+  name: `imports-of-${folder.replaceAll('/', '-')}`,
+  comment: `src/${folder} may import only: ${allowed.join(', ')}`,
   severity: 'error',
   from: { path: `^src/${folder}/` },
   to: {
     path: '^(src|operator|test|examples|tools)/',
-    pathNot: [folder, ...sees].map((name) => `^src/${name}${name.endsWith('.ts') ? '$' : '/'}`),
+    pathNot: [folder, ...allowed].map((name) => `^src/${name}${name.endsWith('.ts') ? '$' : '/'}`),
   },
 }));
 
@@ -35,10 +58,23 @@ module.exports = {
   forbidden: [
     ...direction,
     {
+      name: 'front-ends-import-only-types-from-the-api',
+      comment: 'A front end gets its Api from src/server, and its clients from Api.authenticate.',
+      severity: 'error',
+      from: { path: '^src/frontend/' },
+      to: { path: '^src/api/', dependencyTypesNot: ['type-only'] },
+    },
+    {
+      name: 'front-ends-are-independent',
+      severity: 'error',
+      from: { path: '^src/frontend/([^/]+)/' },
+      to: { path: '^src/frontend/', pathNot: '^src/frontend/$1/' },
+    },
+    {
       name: 'an-owner-knows-no-sessions-or-brokers',
       severity: 'error',
       from: { path: '^src/broker/owner/' },
-      to: { path: '^src/broker/', pathNot: '^src/broker/(owner/|turns\\.ts$|traces\\.ts$)' },
+      to: { path: '^src/broker/', pathNot: '^src/broker/(owner/|ingress/tracing\\.ts$)' },
     },
     {
       name: 'no-cycles',
@@ -48,7 +84,7 @@ module.exports = {
     },
     {
       name: 'pure-code-has-no-io',
-      comment: 'It would no longer be a function of its arguments.',
+      comment: 'Pure code depends only on its arguments.',
       severity: 'error',
       from: { path: PURE },
       to: { dependencyTypes: ['core'], pathNot: '^(node:)?(buffer|util)$' },
@@ -73,15 +109,15 @@ module.exports = {
     },
     {
       name: 'examples-use-the-public-names',
-      comment: 'They show what a user of the package can write.',
+      comment: 'Examples show what a user of the package can write.',
       severity: 'error',
       from: { path: '^examples/' },
-      to: { path: '^src/', pathNot: '^src/(embedded|client/index)\\.ts$' },
+      to: { path: '^src/', pathNot: '^src/client/index\\.ts$' },
     },
     {
       name: 'nats-stays-behind-its-adapters',
       severity: 'error',
-      from: { path: '^src/', pathNot: '^src/(nats/[-a-z]+|log/jetstream[-a-z]*|cluster/nats[-a-z]*)\\.ts$' },
+      from: { path: '^src/', pathNot: '^src/(nats|log/jetstream|cluster/nats)/' },
       to: { path: '^node_modules/nats/' },
     },
     {

@@ -13,7 +13,7 @@ import type {
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, AgentViewSchema, ListAgentsResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { polled } from '../../auth/access-control.ts';
+import { callAll } from './call-all.ts';
 import { mergedPage, Page } from '../page.ts';
 
 /** Lists the agents of the whole cluster, once for each of their attachments. */
@@ -30,7 +30,7 @@ export class AgentList {
 
   /** Returns one page. */
   async list(question: Scoped<ListAgentsRequest>): Promise<ListAgentsResponse> {
-    const answers = await polled(this.question, question);
+    const answers = await callAll(this.question, question);
     const pages = answers.map(({ response, error }) => {
       if (!response) throw error!;
       return { items: response.agents, nextPageToken: response.nextPageToken };

@@ -4,20 +4,24 @@ import { rpcMethodOf } from '../../broker/rpc/method.ts';
 import type { BrokerRpc } from '../../broker/rpc/router.ts';
 import type { DrainRequest, DrainResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, DrainResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { promised } from '../../auth/access-control.ts';
+import { promised } from '../../std/done.ts';
 import type { BrokerStatus } from './status.ts';
 
-/** How long to wait for each of the others, in milliseconds. */
+/** The timeout for each other broker of the pod, in milliseconds. */
 const TIMEOUT_MS = 2000;
 
+/** How a broker relates to the other broker processes of its pod. Empty for a pod with one process. */
+export interface PodOptions {
+  /** Called when a client has started or cancelled a drain of this broker. */
+  readonly drains?: ((draining: boolean) => void) | undefined;
+  /** Whether a broker is in the same pod, and so drains together with this one. */
+  readonly isBeside?: ((broker: string) => boolean) | undefined;
+}
+
 /** The dependencies of a {@link PodDrain}. */
-export interface PodDrainOptions {
+export interface PodDrainOptions extends PodOptions {
   readonly broker: Broker;
   readonly status: BrokerStatus;
-  /** Called when somebody has started a drain of this broker, or cancelled it. */
-  readonly drains?: ((draining: boolean) => void) | undefined;
-  /** Whether that broker is in the same pod, and drains together with this one. By default, none does. */
-  readonly isBeside?: ((broker: string) => boolean) | undefined;
 }
 
 /** Drains this broker together with all others in its pod. */
@@ -43,7 +47,7 @@ export class PodDrain {
     const others = await Promise.all(
       beside.map(({ id }) =>
         promised<DrainResponse>((done) => this.question.of(id, request, TIMEOUT_MS, done)).catch(
-          // It may have ended, and soon be no member any more.
+          // The broker may have exited without having been removed from the membership yet.
           () => create(DrainResponseSchema),
         ),
       ),
@@ -61,7 +65,7 @@ export class PodDrain {
     });
   }
 
-  /** How far this broker is. `shardsLeft` is 0 if there is no other one that could take over the shards. */
+  /** The drain status of this broker. `shardsLeft` is 0 if no other broker could take over the shards. */
   private here(): DrainResponse {
     const { state, shards, sessions, activeTasks } = this.options.status.drain.status();
     return create(DrainResponseSchema, {

@@ -17,7 +17,7 @@ import {
   ListMailboxesResponseSchema,
   MailboxViewSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { promised } from '../../auth/access-control.ts';
+import { promised } from '../../std/done.ts';
 import { mergedPage, Page } from '../page.ts';
 
 /** How many mailboxes are examined per turn of the event loop. */
@@ -95,7 +95,7 @@ function* mailboxesOf(
   }
 }
 
-/** For each mailbox, when its oldest dead letter died. */
+/** The time at which the oldest dead letter of each mailbox was dead-lettered. */
 function oldestDeaths({ state: { deaths, tasks } }: Owner): ReadonlyMap<number, number> {
   const oldest = new Map<number, number>();
   for (const [slot, { at }] of deaths) {

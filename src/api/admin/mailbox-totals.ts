@@ -2,20 +2,20 @@ import type { Owner } from '../../broker/owner/owner.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Clock } from '../../std/clock.ts';
 
-/** What the mailboxes of a broker hold, and how much of it is not being worked on. */
+/** Totals over all mailboxes of a broker. */
 export interface MailboxTotals {
-  /** Tasks and results that wait; dead letters are counted apart, and kept results not at all. */
+  /** Queued tasks and results, without dead letters and kept results. */
   queued: number;
   active: number;
   queuedBytes: number;
-  /** The highest age among the tasks that are next in line in their mailboxes. */
+  /** The highest age among the tasks at the heads of their queues. */
   oldestSeconds: number;
   /** How many tasks are waiting although a worker has free credit. */
   backlog: number;
   mailboxes: number;
   /**
-   * How many tasks are waiting in mailboxes without attachments, and how many such mailboxes there are. Results and
-   * dead letters don't count: they are meant to wait.
+   * The number of tasks queued in mailboxes without attachments, and the number of such mailboxes. Results and dead
+   * letters are excluded, because they normally wait.
    */
   unserved: number;
   unservedMailboxes: number;
@@ -26,8 +26,8 @@ export interface MailboxTotals {
 type Pace = Pick<Clock, 'now' | 'soon'>;
 
 /**
- * Yields each owner in a turn of the event loop of its own, because the broker delivers nothing while it counts, and is
- * asked every few seconds. For the same reason, the counts look at no names, and allocate nothing for a mailbox.
+ * Yields one owner per event loop tick, because counting blocks delivery and runs every few seconds. For the same
+ * reason, the counts read no names and allocate nothing per mailbox.
  */
 async function* inTurns(owners: readonly Owner[], clock: Pace): AsyncGenerator<Owner> {
   for (const owner of [...owners]) {
@@ -36,7 +36,7 @@ async function* inTurns(owners: readonly Owner[], clock: Pace): AsyncGenerator<O
   }
 }
 
-/** Counts what all mailboxes of these owners hold. */
+/** Computes the totals over all mailboxes of these owners. */
 export async function census(owners: readonly Owner[], clock: Pace): Promise<MailboxTotals> {
   const sum: MailboxTotals = {
     queued: 0,

@@ -8,7 +8,7 @@ export interface SampledShard {
   readonly arrivals: number;
 }
 
-/** The most slots that one sample reads. */
+/** The maximum number of slots per sample. */
 const SAMPLE_SLOTS = 64;
 /** The time constant of the moving average, in milliseconds, as for the rates in the capacity report. */
 const WINDOW_MS = 10_000;

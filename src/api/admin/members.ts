@@ -6,12 +6,10 @@ import type { Member } from '../../cluster/cluster.ts';
 import type { BrokerView, DescribeClusterRequest } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { BrokerViewSchema, DescribeClusterRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { polled } from '../../auth/access-control.ts';
+import { callAll } from './call-all.ts';
 import type { BrokerFacts } from './status.ts';
 
-/**
- * How long to wait for each broker, in milliseconds. After that, it is described with what this broker knows about it.
- */
+/** The timeout for each broker, in milliseconds. A broker that misses it is described from its last heartbeat. */
 const TIMEOUT_MS = 1000;
 
 /** The brokers of the cluster, as they describe themselves. */
@@ -34,12 +32,12 @@ export class MemberViews {
   /** All brokers, sorted by id. */
   async views(): Promise<BrokerView[]> {
     const request = create(DescribeClusterRequestSchema);
-    const answers = await polled(this.question, request, TIMEOUT_MS);
+    const answers = await callAll(this.question, request, TIMEOUT_MS);
     const said = new Map(answers.map(({ broker, response }) => [broker, response]));
     return this.broker.cluster.members().map((member) => this.viewOf(member, said.get(member.id)));
   }
 
-  /** Addresses and versions only, without figures about other namespaces. */
+  /** Addresses and versions only, without load metrics, which would include other namespaces. */
   addresses(): BrokerView[] {
     return this.broker.cluster
       .members()

@@ -2,9 +2,9 @@ import type { Broker } from '../../broker/broker.ts';
 import type { PlacementRules } from '../../core/placement/rules.ts';
 import { HubError } from '../../std/errors.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
-import { succeeded } from '../../auth/access-control.ts';
+import { succeeded } from '../../std/done.ts';
 
-/** The pools with the number of their brokers, and the rules that say which mailboxes live in which pool. */
+/** The pools with their broker counts, and the rules that assign mailboxes to pools. */
 export function placementOf({ cluster, atlas }: Broker): PlacementDocument {
   const { pools, rules } = cluster.layout() ?? atlas.layout;
   const members = cluster.members();
@@ -29,7 +29,7 @@ export async function changePlacement(broker: Broker, rules: PlacementRules): Pr
   const check = (pool: string, field: string): void => {
     if (known.includes(pool)) return;
     const message = `${field}: there is no pool ${pool}; there are ${known.join(', ')}`;
-    throw new HubError('invalid', `${message}. The first broker of a pool makes it`, { field });
+    throw new HubError('invalid', `${message}. A pool is created by its first broker`, { field });
   };
   check(rules.defaultPool, 'placement.defaultPool');
   rules.rules.forEach(({ pool }, index) => check(pool, `placement.rules[${index}].pool`));

@@ -21,7 +21,8 @@ import {
   ShardViewSchema,
   UnpinShardResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { polled, succeeded } from '../../auth/access-control.ts';
+import { succeeded } from '../../std/done.ts';
+import { callAll } from './call-all.ts';
 import type { BrokerStatus } from './status.ts';
 
 /** The shards of the cluster, as their owners describe them. */
@@ -38,10 +39,13 @@ export class ShardViews {
     );
   }
 
-  /** Lists every shard, even if nobody serves it. For a shard that is moving, the view of its latest owner counts. */
+  /**
+   * Lists every shard, including those without an owner. A moving shard is described by the owner with the highest
+   * epoch.
+   */
   async list(): Promise<ListShardsResponse> {
     const { broker } = this;
-    const answers = await polled(this.question, create(ListShardsRequestSchema));
+    const answers = await callAll(this.question, create(ListShardsRequestSchema));
     const said = answers.flatMap(({ response }) => response?.shards ?? []);
     const shards = Array.from({ length: broker.shards.count }, (_, shard) => {
       const views = said.filter((view) => view.shard === shard).sort((a, b) => Number(b.epoch - a.epoch));
@@ -80,7 +84,7 @@ export class ShardViews {
     });
   }
 
-  /** What is known about a shard for which no broker has answered. */
+  /** Describes a shard for which no broker has responded, from the metadata and the log. */
   private unserved(shard: number): ShardView {
     const { broker } = this;
     const claim = broker.cluster.claim(shard);
@@ -96,7 +100,7 @@ export class ShardViews {
   }
 }
 
-/** Moves a shard to another broker and pins it there. A broker is named by its id, or by the beginning of it. */
+/** Moves a shard to another broker and pins it there. A broker is named by its id or a unique prefix of it. */
 export async function moveShard(
   { cluster, shards }: Broker,
   { shard, broker: name }: MoveShardRequest,

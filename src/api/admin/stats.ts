@@ -9,13 +9,13 @@ import type { Clock } from '../../std/clock.ts';
 import { toHubError } from '../../std/errors.ts';
 import type { Latency, StatsRequest, StatsResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, LatencySchema, StatsResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { polled } from '../../auth/access-control.ts';
+import { callAll } from './call-all.ts';
 import { durabilityOf } from '../tasks/durability.ts';
 import type { ShardViews } from './shards.ts';
 import type { BrokerStatus } from './status.ts';
 import type { NamespaceQuotas } from '../quotas/namespace-quotas.ts';
 
-/** The figures that are summed over all brokers. */
+/** The fields that are summed over all brokers. */
 const SUMS = [
   'tasksPerSecond',
   'resultsPerSecond',
@@ -43,11 +43,11 @@ export interface StatsOptions {
   readonly clock: Clock;
   readonly latencies: RecentLatencies;
   readonly status: BrokerStatus;
-  readonly tenants: NamespaceQuotas;
+  readonly namespaceQuotas: NamespaceQuotas;
   readonly shards: ShardViews;
 }
 
-/** The figures of a broker, or of the whole cluster. */
+/** The statistics of a broker, or of the whole cluster. */
 export class Stats {
   private readonly options: StatsOptions;
   private readonly question: BrokerRpc<Scoped<StatsRequest>, StatsResponse>;
@@ -64,11 +64,11 @@ export class Stats {
     );
   }
 
-  /** The figures of this broker or, if asked for, of all. */
+  /** The statistics of this broker or, if the request says so, of all brokers. */
   async of(question: Scoped<StatsRequest>): Promise<StatsResponse> {
     const here = await this.here(question.namespace);
     if (!question.request.cluster) return here;
-    const answers = await polled(this.question, question);
+    const answers = await callAll(this.question, question);
     return mergedStats(
       here,
       answers.flatMap(({ broker, response }) => (response && broker !== here.broker ? [response] : [])),
@@ -76,13 +76,13 @@ export class Stats {
   }
 
   /**
-   * The figures for the members of a namespace. In the default namespace they cover the whole broker, in others only
-   * the namespace itself.
+   * The statistics of this broker for a namespace. The default namespace sees the whole broker; any other sees only its
+   * own usage.
    */
   private async here(namespace: string): Promise<StatsResponse> {
     if (namespace === DEFAULT_NAMESPACE) return this.ofBroker();
-    const { broker, tenants, status, clock } = this.options;
-    const { accepted, perSecond, sessions, agents, queued, running } = tenants.figuresOf(namespace);
+    const { broker, namespaceQuotas, status, clock } = this.options;
+    const { accepted, perSecond, sessions, agents, queued, running } = namespaceQuotas.figuresOf(namespace);
     return create(StatsResponseSchema, {
       broker: broker.id,
       version: status.version,
@@ -142,9 +142,7 @@ export class Stats {
   }
 }
 
-/**
- * Merges the figures of several brokers, in the way that `admin.proto` describes. `first` is the broker that answers.
- */
+/** Merges the statistics of several brokers as `admin.proto` describes. `first` is from the broker that responds. */
 function mergedStats(first: StatsResponse, others: readonly StatsResponse[]): StatsResponse {
   const all = [first, ...others];
   const sums = SUMS.map((name) => [name, all.map((one) => one[name]).reduce(plus)]);

@@ -12,14 +12,14 @@ import type { BrokerView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { MailboxTotals } from './mailbox-totals.ts';
 import { census, oldestHeld } from './mailbox-totals.ts';
-import type { Health } from './health.ts';
-import type { DrainStatus } from '../../transport/http/server.ts';
 import { MailboxTraffic } from './mailbox-traffic.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
+import type { DrainStatus, Health } from './ops-target.ts';
 
-/** The description that a broker gives of itself. The pool is missing because the list of members has it. */
+/** A broker's description of itself. The pool is taken from the membership instead. */
 export type BrokerFacts = Omit<BrokerView, '$typeName' | '$unknown' | 'pool'>;
 
-/** The figures at which a broker counts as fully loaded. */
+/** The values at which a broker counts as fully loaded. */
 export interface FullBroker {
   readonly agents: number;
   readonly tasksPerSecond: number;
@@ -59,7 +59,7 @@ export class BrokerStatus {
     return this.options.broker.sessions.agents;
   }
 
-  /** Counts what the mailboxes hold now. */
+  /** Computes the current totals over all mailboxes. */
   tasks(): Promise<MailboxTotals> {
     return census(this.options.broker.owners, this.options.clock);
   }
@@ -81,7 +81,7 @@ export class BrokerStatus {
     return rate.perSecond();
   }
 
-  /** The document at `/capacity`, with the count of {@link tasks}. */
+  /** The `/capacity` document, for the totals from {@link tasks}. */
   capacity(tasks: MailboxTotals): Capacity {
     const { broker, clock, connections, version, full } = this.options;
     const natsUser = this.options.natsUser();
@@ -158,14 +158,14 @@ export class BrokerStatus {
   }
 
   /** The description of this broker for `DescribeCluster`. */
-  view(level: number): BrokerFacts {
+  view(): BrokerFacts {
     const { broker, version } = this.options;
     const { cluster } = broker;
     return {
       id: broker.id,
       address: cluster.members().find(({ id }) => id === cluster.self)?.address ?? '',
       version,
-      level,
+      level: FEATURE_LEVEL,
       shards: broker.owners.length,
       sessions: broker.sessions.size,
       agents: this.activeAgents,
@@ -199,8 +199,8 @@ export class BrokerStatus {
           name: 'accepting',
           concerns: 'readiness',
           healthy: broker.phase === 'ready',
-          // A broker without NATS stays ready, so that it keeps its sessions. They would be no better off elsewhere,
-          // and continue as soon as NATS is back.
+          // A broker without NATS stays ready, so that it keeps its sessions. Other brokers are likely to be cut off
+          // too, and the sessions continue as soon as NATS is back.
           message: [broker.phase, this.trouble()].filter(Boolean).join(', but '),
         },
       ],
@@ -210,9 +210,9 @@ export class BrokerStatus {
   /** The reason why the broker can't accept tasks although it is ready, or '' if there is none. */
   private trouble(): string {
     const { cutOff, stalledShards } = this.options.broker;
-    if (cutOff) return 'NATS is not reached: no task is accepted';
+    if (cutOff) return 'NATS is unreachable: no task is accepted';
     return stalledShards > 0
-      ? `NATS does not answer for ${stalledShards} of its shards: no task is accepted there`
+      ? `NATS does not respond for ${stalledShards} of its shards: no task is accepted there`
       : '';
   }
 
@@ -231,7 +231,7 @@ export class BrokerStatus {
     },
     start: (): void => {
       const { broker, drainMs } = this.options;
-      // Sessions that are finishing their tasks would get all the time again.
+      // Repeating the request must not restart the deadline of the sessions that are finishing their tasks.
       if (broker.phase !== 'draining') broker.evacuate('this broker is draining', drainMs);
     },
     cancel: (): void => this.options.broker.undrain(),

@@ -16,20 +16,20 @@ import { Ranges } from '../../wire/native/client-frame.ts';
 import { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
 
 /**
- * The contents of mailboxes are counted again after this time, in milliseconds, or after this multiple of the time that
- * counting took, whichever is longer.
+ * Mailbox contents are recounted after `COUNT_MS`, or after `COUNT_TIME_FACTOR` times the duration of the last count if
+ * that is longer.
  */
 const COUNT_MS = 500;
 const COUNT_SHARE = 20;
-/** When a limit seems to be reached, sessions and agents are counted again, but at most this often, in milliseconds. */
+/** The minimum interval between recounts of sessions and agents while a limit seems reached, in milliseconds. */
 const PRESENT_MS = 20;
-/** How many namespaces other brokers are told about. */
+/** The maximum number of namespaces in a load report. */
 const TOLD = 1000;
-/** How many namespaces are remembered before those without sessions here are forgotten. */
+/** Above this many namespaces, those without sessions on this broker are evicted. */
 const REMEMBERED = 10_000;
 const RETRY_MS = 1000;
 
-/** What a namespace has. */
+/** The resource usage of a namespace. */
 interface Usage {
   sessions: number;
   agents: number;
@@ -50,20 +50,20 @@ export interface TenantsOptions {
   readonly expected?: (() => boolean) | undefined;
 }
 
-/** The namespaces that use this broker: what each of them has, and what it may have. */
+/** Tracks the usage and the limits of every namespace that uses this broker. */
 export class NamespaceQuotas {
   private readonly broker: Broker;
   private readonly clock: Clock;
   private readonly namespaces: () => Namespaces;
   private readonly expected: () => boolean;
-  /** For batches that are being translated. */
+  /** Scratch buffer for qualifying the names in a batch. */
   readonly writer = new ByteWriter();
-  /** All but the default one. */
+  /** All namespaces except the default one. */
   private readonly tenants = new Map<string, NamespaceQuota>();
   private readonly everybody: NamespaceQuota;
   private held: ReadonlyMap<string, Usage> = new Map();
   private heldAt = -Infinity;
-  /** How long {@link held} may be used. */
+  /** How long the last count of the mailboxes stays valid, in milliseconds. */
   private heldMs = 0;
   private present: ReadonlyMap<string, Usage> = new Map();
   private presentAt = -Infinity;
@@ -86,7 +86,7 @@ export class NamespaceQuotas {
     return this.tenants.size > 0;
   }
 
-  /** Returns the namespace that `names` belongs to. */
+  /** Returns the quota of the mapper's namespace. */
   of(names: NamespaceMapper): NamespaceQuota {
     if (names.isDefault) return this.everybody;
     const { namespace } = names;
@@ -99,12 +99,12 @@ export class NamespaceQuotas {
     return tenant;
   }
 
-  /** The configuration of that namespace. */
+  /** The settings of a namespace. */
   termsOf(namespace: string): NamespaceTerms {
     return this.namespaces().termsOf(namespace);
   }
 
-  /** What that namespace has at this broker. */
+  /** The usage of a namespace on this broker. */
   here(namespace: string): Usage {
     const held = this.count().get(namespace);
     const present = this.countSessions().get(namespace);
@@ -117,13 +117,13 @@ export class NamespaceQuotas {
     };
   }
 
-  /** Like {@link here}, together with the tasks that it has published. */
+  /** The usage and the throughput of a namespace on this broker. */
   figuresOf(namespace: string): Usage & NamespaceQuota['throughput'] {
     const throughput = this.tenants.get(namespace)?.throughput ?? { accepted: 0, perSecond: 0 };
     return { ...this.here(namespace), ...throughput };
   }
 
-  /** What that namespace has at all brokers together. The figures of other brokers can be half a second old. */
+  /** The usage of a namespace in the whole cluster. The values of other brokers can be half a second old. */
   everywhere(namespace: string): Usage {
     const sum = this.here(namespace);
     const { cluster } = this.broker;
@@ -140,7 +140,7 @@ export class NamespaceQuotas {
     return sum;
   }
 
-  /** The figures that other brokers need to enforce the limits of namespaces. */
+  /** The usage that other brokers need in order to enforce namespace limits. */
   vitals(): { readonly namespaces?: readonly NamespaceVitals[] } {
     if (!this.divided && !this.expected()) return {};
     const namespaces = this.names()
@@ -152,7 +152,7 @@ export class NamespaceQuotas {
     return { namespaces };
   }
 
-  /** What each namespace has at this broker, by its user-facing name. Empty while there is only the default one. */
+  /** The usage of each namespace on this broker, by its user-facing name. Empty if only the default one is in use. */
   figures(): readonly (readonly [namespace: string, amount: Usage])[] {
     if (!this.divided && !this.expected()) return [];
     return this.names().map((name) => [wordFor(name), this.here(name)]);
@@ -185,7 +185,7 @@ export class NamespaceQuotas {
     return held;
   }
 
-  /** Counts sessions and agents by namespace, or returns a recent count. With `force`, that must be very recent. */
+  /** Counts sessions and agents by namespace, or returns a cached count. `force` accepts only a very recent one. */
   countSessions(force = false): ReadonlyMap<string, Usage> {
     const now = this.clock.now();
     const age = now - this.presentAt;
@@ -216,7 +216,7 @@ interface TenantOptions {
   readonly names: NamespaceMapper;
 }
 
-/** One namespace at one broker. Enforces the limits for what it publishes and connects. */
+/** Enforces the limits of one namespace on one broker. */
 export class NamespaceQuota {
   readonly names: NamespaceMapper;
   private readonly tenants: NamespaceQuotas;
@@ -226,10 +226,10 @@ export class NamespaceQuota {
   private readonly accepted: Rate;
   private taken = 0;
   private readonly gate: Intake = { publish: (...said) => this.publish(...said) };
-  /** How many tasks it may publish right now. This refills at the rate `tasksPerSecond`. */
+  /** The token bucket for `tasksPerSecond`. */
   private tokens = Infinity;
   private filledAt = 0;
-  /** What has been added since the last count. */
+  /** Usage that was added since the last count. */
   private moreQueued = 0;
   private moreBytes = 0;
   private moreSessions = 0;
@@ -244,43 +244,42 @@ export class NamespaceQuota {
     this.accepted = new Rate(clock, () => this.taken);
   }
 
-  /** Its share of a busy broker, relative to the other namespaces. */
+  /** The namespace's weight in fair queueing. */
   get weight(): number {
     return this.tenants.termsOf(this.names.namespace).weight;
   }
 
-  /** Where its tasks are published. The default namespace uses the broker's own intake, unless it has limits. */
+  /**
+   * Where the namespace's tasks are published. The default namespace needs no mapping, and no checks unless it has
+   * limits.
+   */
   get intake(): Intake {
     const { names, tenants, broker } = this;
     return names.isDefault && !tenants.termsOf(names.namespace).limited ? broker.intake : this.gate;
   }
 
-  /** How many of its tasks this broker has accepted, in total and per second at the moment. */
+  /** The number of the namespace's tasks that this broker has accepted, in total and per second. */
   get throughput(): { readonly accepted: number; readonly perSecond: number } {
     return { accepted: this.taken, perSecond: this.accepted.perSecond() };
   }
 
-  /** Counts a task, or a copy of one, that was delivered to one of its sessions. */
+  /** Counts a task or a copy that was delivered to a session of the namespace. */
   delivered(): void {
     this.metrics?.delivered.add();
   }
 
   /**
-   * Counts one more session. If it is `resumed`, the broker that it comes from may still count it, so only those at
-   * this broker matter.
+   * Counts one more session. The previous broker may still count a `resumed` session, so it is checked against this
+   * broker's sessions only.
    *
-   * @throws HubError `exhausted` if that is too many.
+   * @throws HubError `exhausted` if the limit is reached.
    */
   enter(resumed = false): void {
     this.admit('sessions', this.moreSessions, resumed);
     this.moreSessions++;
   }
 
-  /**
-   * Counts one more agent.
-   *
-   * @throws HubError `exhausted` if that is too many.
-   */
+  /** Counts one more agent. @throws HubError `exhausted` if the limit is reached. */
   host(): void {
     this.admit('agents', this.moreAgents);
     this.moreAgents++;
@@ -350,7 +349,6 @@ export class NamespaceQuota {
       const { assigned, recipients, duplicates } = publication;
       broker.intake.publish(entered, places, {
         ...publication,
-        ...(names.isDefault ? {} : { namespace: names.namespace }),
         refusal: (index) => refusals[index],
         ticket: inner,
         assigned: (index, id) => assigned(indexes[index]!, id),
@@ -367,7 +365,7 @@ export class NamespaceQuota {
     }
   }
 
-  /** The error if its mailboxes hold as much as they may, otherwise `undefined`. */
+  /** The error if the namespace has reached a limit on queued tasks or bytes. */
   private full(): HubError | undefined {
     const { queued, queuedBytes } = this.limits;
     if (queued === Infinity && queuedBytes === Infinity) return undefined;
@@ -379,7 +377,7 @@ export class NamespaceQuota {
     return undefined;
   }
 
-  /** Takes the permission to publish one task. Returns the error if the rate limit is exceeded. */
+  /** Takes one token from the bucket. Returns an error if the rate limit is exceeded. */
   private take(): HubError | undefined {
     const { tasksPerSecond } = this.limits;
     if (tasksPerSecond === Infinity) return undefined;

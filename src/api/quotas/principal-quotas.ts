@@ -4,7 +4,7 @@ import type { HubError } from '../../std/errors.ts';
 import { limitReached } from '../../std/errors.ts';
 import type { Caller } from '../../auth/access-control.ts';
 
-/** Limits for each principal at one broker. 0 means that only the limits for all clients together apply. */
+/** Limits for each principal on one broker. 0 disables a limit. */
 export interface PrincipalLimits {
   readonly sessionsPerPrincipal: number;
   readonly agentsPerPrincipal: number;
@@ -21,9 +21,9 @@ export interface PrincipalsOptions {
   readonly limits: PrincipalLimits;
 }
 
-/** Bytes of a principal's tasks that are on their way to the log. */
+/** A reservation for the bytes of a principal's tasks that the log has not acknowledged yet. */
 export interface Held {
-  /** Set if the principal already has too many. The new bytes are then refused, and not counted. */
+  /** Set if the principal has reached its limit. The bytes are then refused, and not counted. */
   readonly refusal?: (() => HubError) | undefined;
   /** Must be called when the log has stored the bytes, or they were refused. */
   release(): void;
@@ -34,59 +34,51 @@ interface Amount {
   agents: number;
 }
 
-/** How often sessions and agents are counted again, in milliseconds. */
+/** The interval between recounts of sessions and agents, in milliseconds. */
 const COUNT_MS = 500;
-/** The same, while a principal seems to have reached a limit. */
+/** The interval while a principal seems to have reached a limit, in milliseconds. */
 const AGAIN_MS = 20;
 const RETRY_MS = 1000;
 const NOTHING: Held = { release() {} };
 
 /**
- * Tracks what each principal has at this broker, so that none can use up what is there for all. Administrators have no
- * limits.
+ * Enforces limits per principal on this broker, so that no principal can exhaust the shared limits. Administrators are
+ * exempt.
  */
 export class PrincipalQuotas {
   private readonly options: PrincipalsOptions;
   /** The last count, updated with what has been added since. */
   private present = new Map<string, Amount>();
   private countedAt = -Infinity;
-  /** The number of bytes by principal that are on their way to the log. */
+  /** The unacknowledged bytes of each principal. */
   private readonly waiting = new Map<string, number>();
 
   constructor(options: PrincipalsOptions) {
     this.options = options;
   }
 
-  /**
-   * Counts one more session of a principal.
-   *
-   * @throws HubError `exhausted` if that is too many.
-   */
+  /** Counts one more session of a principal. @throws HubError `exhausted` if the limit is reached. */
   enter(somebody: Somebody): void {
     this.admit(somebody, 'sessions', 'sessionsPerPrincipal', this.options.limits.sessionsPerPrincipal);
   }
 
-  /**
-   * Counts one more agent of a principal.
-   *
-   * @throws HubError `exhausted` if that is too many.
-   */
+  /** Counts one more agent of a principal. @throws HubError `exhausted` if the limit is reached. */
   host(somebody: Somebody): void {
     this.admit(somebody, 'agents', 'agentsPerPrincipal', this.options.limits.agentsPerPrincipal);
   }
 
-  /** Counts that many bytes of a principal's tasks until they are released. */
+  /** Counts the bytes against the principal until the reservation is released. */
   hold(somebody: Somebody, bytes: number): Held {
     const { name, role } = somebody.principal;
     const most = this.options.limits.queuedBytesPerPrincipal;
     if (most === 0 || role === 'admin') return NOTHING;
     const key = keyOf(somebody.names.namespace, name);
     const before = this.waiting.get(key) ?? 0;
-    // A single message may always be as large as messages may be.
+    // A single batch is always accepted, even if it is larger than the limit.
     if (before > 0 && before + bytes > most) {
       const refusal = limitReached(
         'limits.queuedBytesPerPrincipal',
-        `${name} has ${before} bytes of tasks on their way to the log already; wait for answers`,
+        `${name} has ${before} bytes of unacknowledged tasks already; wait for the acks`,
         RETRY_MS,
       );
       return { ...NOTHING, refusal: () => refusal };

@@ -11,7 +11,7 @@ import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
 /** Shared by all attachments without filters, which are nearly all of them. */
 const NOTHING: ReadonlySet<string> = new Set();
 const NOBODY: readonly Binding[] = [];
-/** The most types that an attachment can be for. The list must fit into a message to another broker. */
+/** The maximum length of a type filter, which must fit into a message to another broker. */
 const MAX_TYPES = 10_000;
 
 /** Limits for the attachments of one session. */
@@ -22,22 +22,22 @@ export interface AttachmentLimits {
 }
 
 /**
- * Seat numbers from here on are assigned by the session, not by the client: an attachment to a split mailbox has
- * several seats.
+ * Binding numbers from this value on are assigned by the session, not by the client, because an attachment to a
+ * partitioned mailbox has several bindings.
  */
 export const OWN_NUMBERS = 2 ** 31;
 
-/** How many numbers of former seats are remembered, because deliveries on their way may still refer to them. */
+/** How many numbers of removed bindings are remembered, because deliveries in flight may still refer to them. */
 const GONE = 1000;
 
-/** An attachment of the client. It has one seat, or one for each part of a split mailbox. */
+/** An attachment of the client. It has one binding for each partition of its mailbox. */
 interface Attachment {
   readonly number: number;
   readonly mailbox: string;
   readonly spec: ConsumerSpec;
   window: number;
   seats: Binding[];
-  /** Seats that no owner serves yet. */
+  /** Bindings that no owner serves yet. */
   waiting: readonly Binding[];
   attached: (() => void) | undefined;
 }
@@ -49,9 +49,9 @@ export class Attachments {
   private readonly limits: AttachmentLimits;
   private readonly hosting: () => void;
   private readonly attachments = new Map<number, Attachment>();
-  /** Seats by the numbers that owners know. */
+  /** Bindings by the numbers that owners know. */
   private readonly seats = new Map<number, Binding>();
-  /** The client's number of the attachment, for each seat number that the session assigned. */
+  /** The client's attachment number for each binding number that the session assigned. */
   private readonly owned = new Map<number, number>();
   private issued = OWN_NUMBERS;
   /** The number of attachments for each agent that the session hosts. */
@@ -60,7 +60,7 @@ export class Attachments {
   /** The number of attachments for each `reply:` mailbox. */
   private readonly replies = new Map<string, number>();
 
-  /** `hosting` is called before the session hosts another agent, and throws HubError if it may not. */
+  /** The callback runs before the session hosts another agent, and throws HubError if a quota forbids that. */
   constructor(broker: Broker, session: LocalSession, limits: AttachmentLimits, hosting: () => void) {
     this.broker = broker;
     this.session = session;
@@ -73,12 +73,12 @@ export class Attachments {
     return this.hosted.size;
   }
 
-  /** The seat with that number, whether the client or the session assigned it. */
+  /** The binding with this number, whether the client or the session assigned it. */
   get(number: number): Binding | undefined {
     return this.seats.get(number);
   }
 
-  /** The client's number for the attachment that the seat belongs to. */
+  /** The client's number for the attachment that a binding belongs to. */
   numberOf(seat: number): number {
     return this.owned.get(seat) ?? seat;
   }
@@ -97,7 +97,7 @@ export class Attachments {
     return this.seats.values();
   }
 
-  /** Whether that is attached under its number; the window may be another. */
+  /** Whether the same attachment exists under this number, ignoring its window. */
   has({ attachment, mailbox, listener, agent, types }: Attach): boolean {
     const known = this.attachments.get(attachment);
     return (
@@ -109,8 +109,8 @@ export class Attachments {
   }
 
   /**
-   * Adds an attachment. If it already exists, it stays and gets the new window, which may have been changed on a
-   * connection that broke. `attached` is called once an owner serves it.
+   * Adds an attachment, and calls `attached` once an owner serves it. An existing attachment only gets the new window,
+   * because a window update may have been lost with a connection.
    *
    * @throws HubError `invalid` or `conflict`, naming the field, or `exhausted`, naming the limit.
    */
@@ -122,14 +122,14 @@ export class Attachments {
     if (known && this.has(attach)) {
       this.resize(attachment, attach.window);
       if (known.waiting.length === 0) return attached();
-      // Answer once, when it is served, no matter how often the client has asked.
+      // Respond once, when the attachment is served, however often the client has repeated the request.
       known.attached = attached;
       return;
     }
     if (known) {
       throw new HubError(
         'conflict',
-        `attachment ${attachment} is in use for ${known.mailbox}, and only its window can change; take another number`,
+        `attachment ${attachment} is in use for ${known.mailbox}, and only its window can change; use another number`,
         { field: 'attachment' },
       );
     }
@@ -169,10 +169,7 @@ export class Attachments {
     this.sit(made);
   }
 
-  /**
-   * Records that an owner serves the seat. When all seats of its attachment are served, the attachment's `attached` is
-   * called.
-   */
+  /** Records that an owner serves a binding. Calls the attachment's `attached` when all its bindings are served. */
   served(seat: Binding): void {
     const attachment = this.attachments.get(this.numberOf(seat.spec.number));
     if (!attachment || attachment.waiting.length === 0) return;
@@ -184,12 +181,12 @@ export class Attachments {
     attached?.();
   }
 
-  /** Mailboxes may have moved or been split differently. Moves the seats to where they live now. */
+  /** Moves the bindings to the current shards of their mailboxes, after a placement change. */
   rebind(): void {
     for (const attachment of this.attachments.values()) this.sit(attachment);
   }
 
-  /** Changes the window of an attachment, and delivers what it may get now. */
+  /** Changes the window of an attachment, and delivers tasks for any new credit. */
   resize(number: number, window: number): void {
     const attachment = this.attachments.get(number);
     if (!attachment) return;
@@ -219,10 +216,7 @@ export class Attachments {
     this.replies.clear();
   }
 
-  /**
-   * Creates the seats that the attachment needs now, and removes the others. Seats that are still in the right place
-   * stay.
-   */
+  /** Creates the bindings that the attachment needs under the current placement, and removes the obsolete ones. */
   private sit(attachment: Attachment): void {
     const { broker } = this;
     const { mailbox, seats: former, spec } = attachment;
@@ -240,13 +234,13 @@ export class Attachments {
       const number = this.seats.has(spec.number) ? this.issue(spec.number) : spec.number;
       const window = share(attachment.window, lanes.length);
       const maxWindow = share(spec.maxWindow, lanes.length);
-      // Nearly all attachments have a single seat and can share the spec.
+      // Nearly all attachments have a single binding, which can share the spec.
       const isSame = number === spec.number && window === spec.window && maxWindow === spec.maxWindow;
       const seat = seatOf(lane, broker.shardOf(lane), isSame ? spec : { ...spec, number, window, maxWindow });
       this.seats.set(number, seat);
       return seat;
     });
-    // Spreading into a new array reserves room for 17 elements, and nearly all attachments have a single seat.
+    // Spreading into a new array reserves room for 17 elements, and nearly all attachments have a single binding.
     attachment.seats = staying.length === 0 ? fresh : [...staying, ...fresh];
     attachment.waiting = attachment.waiting.filter((seat) => staying.includes(seat)).concat(fresh);
     for (const seat of fresh) broker.seating.attach(seat, this.session);
@@ -299,7 +293,7 @@ function count(numbers: Map<string, number>, name: string, by: number): void {
   else numbers.delete(name);
 }
 
-/** The window of one of several seats that share it. 0 (adaptive) stays 0. */
+/** Divides a window among several bindings. 0 (adaptive) stays 0. */
 function share(window: number, seats: number): number {
   return Math.ceil(window / seats);
 }

@@ -1,17 +1,17 @@
 import { ServerFrameWriter } from '../../wire/native/server-frame.ts';
 
-/** The most memory of the writers that wait to be used again, in bytes. */
+/** The maximum total capacity of the pooled writers, in bytes. */
 const BYTES = 8 * 1024 * 1024;
 
 /**
- * Lends sessions the memory in which they gather a frame. Most need it for a single turn of the event loop, so a few
- * writers serve thousands of sessions, and stay in the processor's cache.
+ * A pool of frame buffers for all sessions. Most sessions need a buffer for a single event loop tick, so a few buffers
+ * serve thousands of sessions and stay in the CPU cache.
  */
 export class FramePool {
   private readonly spare: ServerFrameWriter[] = [];
   private bytes = 0;
 
-  /** An empty writer, which is the caller's until it is given back. */
+  /** Returns an empty writer, which the caller owns until it releases the writer. */
   take(): ServerFrameWriter {
     const writer = this.spare.pop();
     if (writer === undefined) return new ServerFrameWriter();
@@ -19,7 +19,7 @@ export class FramePool {
     return writer;
   }
 
-  /** Takes a writer back, and discards what is in it. If there is no room, those go that have waited longest. */
+  /** Clears a writer and returns it to the pool. A full pool evicts the least recently used writers. */
   give(writer: ServerFrameWriter): void {
     writer.clear();
     this.bytes += writer.capacity;

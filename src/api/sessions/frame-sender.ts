@@ -9,8 +9,8 @@ import type { ServerFrameWriter } from '../../wire/native/server-frame.ts';
 import type { FramePool } from './frame-pool.ts';
 
 /**
- * A frame is sent when it reaches about this size. While the previous one is still being sent, it may grow to the
- * larger size.
+ * A frame is sent when it reaches about `FRAME_BYTES`. While the previous frame is being sent, it may grow to
+ * `MAX_FRAME_BYTES`.
  */
 const FRAME_BYTES = 256 * 1024;
 const LARGEST_FRAME_BYTES = 1024 * 1024;
@@ -20,13 +20,13 @@ export const RESUMED = 'the session was resumed by a later connection';
 
 /** The connection of a session. */
 export interface Transport {
-  /** The address of the client, for people. */
+  /** The address of the client, for display. */
   readonly peer: string;
-  /** Whether a frame is still being sent. Once it has been, {@link FrameSender.drained} must be called. */
+  /** Whether a frame is still being sent. Afterwards, {@link FrameSender.drained} must be called. */
   readonly busy: boolean;
   /**
-   * Sends a frame. The caller may reuse its bytes afterwards. Returns false if no more should be sent until {@link
-   * Outbound.drained} is called.
+   * Sends a frame, whose bytes the caller may then reuse. Returns false if further frames should wait for {@link
+   * FrameSender.drained}.
    */
   write(frame: Buffer): boolean;
   /** Closes the connection, with the error if there is one. */
@@ -39,7 +39,7 @@ export class FrameSender {
   private readonly clock: Clock;
   private readonly names: NamespaceMapper;
   private readonly pool: FramePool;
-  /** The next frame, if there is anything in it. */
+  /** The next frame, unless it is empty. */
   private frame: ServerFrameWriter | undefined;
   private writable = false;
   private scheduled = false;
@@ -55,15 +55,12 @@ export class FrameSender {
     return this.writable && (this.frame?.length ?? 0) < LARGEST_FRAME_BYTES;
   }
 
-  /**
-   * The size of the answers that the client has not read, in bytes. Deliveries don't count, as {@link hasRoom} limits
-   * them.
-   */
+  /** The size of the unsent responses, in bytes. Deliveries are excluded, because {@link hasRoom} limits them. */
   get unreadBytes(): number {
     return this.frame?.answers ?? 0;
   }
 
-  /** Switches to a new connection. Whatever was not sent on the previous one is dropped. */
+  /** Switches to a new connection, and drops what was not sent on the previous one. */
   connect(transport: Transport): void {
     this.transport?.end(new HubError('aborted', RESUMED));
     this.transport = transport;
@@ -85,18 +82,18 @@ export class FrameSender {
     transport?.end(error);
   }
 
-  /** The connection accepts frames again. */
+  /** Reports that the transport is writable again. */
   drained(): void {
     this.writable = true;
     this.flush();
   }
 
-  /** Call this now and then. A few bytes that wait for a stalled or lost client must not keep a large writer. */
+  /** Call periodically, so that a few unsent bytes for a stalled or lost client don't retain a large buffer. */
   rest(): void {
     this.frame?.trim();
   }
 
-  /** Adds a message to the next frame, with names as they are known inside its namespace. */
+  /** Adds a control message to the next frame, with unqualified names. */
   say(said: MessageInitShape<typeof ServerFrameSchema>): void {
     const { names } = this;
     this.next().control(names.isDefault ? said : names.leaving(create(ServerFrameSchema, said)));

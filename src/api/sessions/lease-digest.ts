@@ -1,4 +1,4 @@
-/** How many heartbeats in a row must disagree. Leases that are on their way can explain one, but not two. */
+/** How many consecutive heartbeats must disagree. Leases in flight can explain one mismatch, but not two. */
 const MISMATCHES = 2;
 
 /**
@@ -25,7 +25,7 @@ export class LeaseDigest {
     this.bits ^= hash;
   }
 
-  /** Compares with the client's figures. Returns true if the client should be asked for the list of its leases. */
+  /** Compares with the client's digest. Returns true if the client should be asked to list its leases. */
   disagrees(count: number, hash: number): boolean {
     this.mismatches = count === this.count && hash === this.hash ? 0 : this.mismatches + 1;
     if (this.mismatches < MISMATCHES) return false;

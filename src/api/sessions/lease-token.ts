@@ -7,12 +7,11 @@ const TAG = 4;
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
 /**
- * Makes the leases of a session useless to other clients, and leases that a client was not given impossible to guess.
+ * Makes a session's leases unguessable, and invalid in any other session.
  *
- * Tasks that were appended together share a tag, so a client that gets one of them could name the leases of its
- * neighbours. Therefore, the tag that the client sees is combined with a keyed hash of session, order and delivery.
- * When the lease comes back, the original tag is restored; for a made-up lease, the result is wrong. All brokers of a
- * cluster have the same key.
+ * Tasks that were appended together share a tag, so a client that gets one of them could derive the leases of the
+ * others. Therefore the tag that the client sees is masked with a keyed hash of session, order and delivery. Unmasking
+ * restores the tag of a real lease, and gives a wrong tag for a forged one. All brokers of a cluster have the same key.
  */
 export class LeaseTokens {
   private readonly key: IdKey;
@@ -25,15 +24,15 @@ export class LeaseTokens {
     slot: 0,
   };
 
-  /** The last {@link mask}. When a lease comes back from the client and ends, it is needed twice. */
+  /** Caches the last {@link mask}, which a settlement needs twice. */
   private last = { order: -1, delivery: -1, mask: 0 };
 
-  /** @param secret a text that the brokers of the cluster know, but clients don't. */
+  /** @param secret a value that all brokers of the cluster know, and no client does. */
   constructor(secret: string, session: string) {
     this.key = idKey(`${secret} leases of ${session}`);
   }
 
-  /** Returns the lease in the form that the client knows. The object is reused by the next call. */
+  /** Returns the masked lease. The next call reuses the object. */
   seal({ shard, order, tag, delivery, epoch, slot }: LeaseName): LeaseName {
     const { sealed } = this;
     sealed.shard = shard;
@@ -45,13 +44,13 @@ export class LeaseTokens {
     return sealed;
   }
 
-  /** Restores a lease that was read in the form that the client knows. */
+  /** Unmasks a lease in place. */
   open(lease: Lease): void {
     lease.tag = (lease.tag ^ this.mask(lease.order, lease.delivery)) >>> 0;
   }
 
   /**
-   * Restores the lease in `bytes[start, end)` in place, and leaves it in `lease`.
+   * Unmasks the serialized lease in `bytes[start, end)` in place, and reads it into `lease`.
    *
    * @throws HubError `invalid` if the length is wrong.
    */
@@ -61,7 +60,7 @@ export class LeaseTokens {
     for (let at = 0; at < 4; at++) bytes[start + TAG + at] = lease.tag >>> (8 * at);
   }
 
-  /** What the tag is combined with. */
+  /** The value that is XORed with the tag. */
   private mask(order: number, delivery: number): number {
     const { last } = this;
     if (order === last.order && delivery === last.delivery) return last.mask;

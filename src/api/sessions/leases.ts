@@ -9,11 +9,11 @@ import { Lease, leaseBytes, leaseHash, nameOf } from '../../wire/native/lease.ts
 import { LeaseDigest } from './lease-digest.ts';
 import type { LeaseTokens } from './lease-token.ts';
 
-/** What a client was expected to hold at some moment. */
+/** A snapshot of the leases that the client should hold, taken when it is asked to list them. */
 interface Asked {
-  /** For each shard that had its owner here. */
+  /** The deliveries of each shard whose owner was on this broker. */
   readonly byShard: readonly (Deliveries | undefined)[];
-  /** The moment by the relay's own count, see `Relay.now`. */
+  /** The relay's logical time of the snapshot. */
   readonly after: number;
 }
 
@@ -23,22 +23,22 @@ const NONE: Deliveries = new Map();
 export interface SessionLeasesOptions {
   readonly session: LocalSession;
   readonly broker: Broker;
-  /** Masks leases for the client, so that it can't make any up. */
+  /** Masks leases, so that the client can't forge any. */
   readonly seal: LeaseTokens;
-  /** Tells the client that it does not hold a lease, given in the form that the client knows. */
+  /** Tells the client to abort a lease, which is given in its masked form. */
   readonly abort: (lease: Uint8Array, reason: string) => void;
 }
 
 /**
- * The leases of a session. Translates between the form that the client knows and the one that owners know, and checks
- * that the client holds what the owners think it holds.
+ * The leases of a session. Masks and unmasks them, and reconciles the leases that the client holds with those that the
+ * owners have recorded.
  */
 export class SessionLeases {
   /** The lease that {@link open} or {@link openIn} read last. */
   readonly lease = new Lease();
   private readonly options: SessionLeasesOptions;
   private readonly held = new LeaseDigest();
-  /** What the client held when it was asked for the list of its leases. Undefined if no answer is pending. */
+  /** Set while the client's list of leases is awaited. */
   private asked: Asked | undefined;
 
   constructor(options: SessionLeasesOptions) {
@@ -54,10 +54,7 @@ export class SessionLeases {
     return this.held.hash;
   }
 
-  /**
-   * Adds a lease that the client holds. Returns it in the form that the client knows, which is valid until the next
-   * call.
-   */
+  /** Adds a lease that the client holds. Returns its masked form, which is valid until the next call. */
   add(lease: LeaseName): LeaseName {
     const known = this.outward(lease);
     this.held.add(hashOf(known));
@@ -69,15 +66,15 @@ export class SessionLeases {
     this.held.remove(hashOf(this.outward(lease)));
   }
 
-  /** The serialized lease, in the form that the client knows. */
+  /** The masked lease, serialized. */
   bytesOf(lease: LeaseName): Buffer {
     return leaseBytes(this.outward(lease));
   }
 
   /**
-   * Reads a lease from the client into {@link lease}. Returns its owner, if that is on this broker.
+   * Unmasks a lease from the client into {@link lease}. Returns its owner, if the owner is on this broker.
    *
-   * @throws HubError `invalid` if there can be no such lease.
+   * @throws HubError `invalid` if the lease is malformed.
    */
   open(bytes: Uint8Array): Owner | undefined {
     this.lease.read(bytes, 0, bytes.length);
@@ -85,18 +82,18 @@ export class SessionLeases {
     return this.owner();
   }
 
-  /** Like {@link open}, for a lease in `bytes[start, end)`, which is overwritten with the form that owners know. */
+  /** Like {@link open}, for a lease in `bytes[start, end)`, which is overwritten with its unmasked form. */
   openIn(bytes: Uint8Array, start: number, end: number): Owner | undefined {
     this.options.seal.openIn(bytes, start, end, this.lease);
     return this.owner();
   }
 
   /**
-   * Compares count and hash of the client's leases with ours. Returns true if the client should be asked for the full
-   * list.
+   * Compares the client's lease digest with the session's. Returns true if the client should be asked to list its
+   * leases.
    */
   disagree(count: number, hash: number): boolean {
-    // One question at a time: the answer to an earlier one doesn't include what was delivered since.
+    // One request at a time: the response to an earlier request would not include later deliveries.
     if (!this.held.disagrees(count, hash) || this.asked) return false;
     const { session, broker } = this.options;
     const { shards, relay } = broker;
@@ -113,7 +110,7 @@ export class SessionLeases {
     this.asked = undefined;
   }
 
-  /** There is a new connection. Any question from the previous one is void. */
+  /** Discards the pending list request, which was sent on the previous connection. */
   reconnected(): void {
     this.asked = undefined;
   }
@@ -124,8 +121,8 @@ export class SessionLeases {
   }
 
   /**
-   * Compares the client's leases with what the owners know: aborts those it should not have, and releases those it
-   * never got.
+   * Compares the client's leases with the owners' records. Aborts leases that the client should not hold, and releases
+   * leases that the client never received.
    */
   private reconcile(leases: readonly Uint8Array[], asked: Asked | undefined): void {
     const { session, broker } = this.options;
@@ -137,11 +134,11 @@ export class SessionLeases {
       if (owner)
         this.abortAll(owner.reconcile(session, listed, asked ? (asked.byShard[shard] ?? NONE) : 'all'));
       else if (!asked) relay.reconcile(session, shard, listed);
-      // While a shard is leaving, nobody can tell. If something is wrong, the next heartbeats will show it again.
+      // A shard can't be compared during its handover. The next heartbeats will detect a remaining mismatch.
       else if (!shards.isLeaving(shard)) {
         const { stale, missed } = relay.compare(session.session, shard, listed, asked.after);
         this.abortAll(stale);
-        // They have never reached the client.
+        // These deliveries never reached the client.
         for (const lease of missed) relay.release(session, lease, 0);
       }
     }
@@ -153,7 +150,7 @@ export class SessionLeases {
       try {
         this.open(bytes);
       } catch {
-        this.options.abort(bytes, 'it is no lease of this broker');
+        this.options.abort(bytes, 'the lease is invalid');
         continue;
       }
       const lease = nameOf(this.lease);

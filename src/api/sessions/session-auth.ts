@@ -9,26 +9,24 @@ interface Cleared {
   close(error: HubError): void;
 }
 
-/** The credentials that the client of a session presented with its latest connection, and what they allow now. */
+/** The credentials of a session's latest connection, and their current permissions. */
 export class SessionAuth {
   caller: Caller;
   permissions: Permissions;
   private readonly graceMs: number;
-  /** Whether the credentials were withdrawn. */
+  /** Whether the credentials were revoked. */
   private withdrawn = false;
   /** When the client was asked for new credentials; 0 if it was not. */
   private askedAt = 0;
 
-  /**
-   * @param graceMs how long a client has to reconnect with new credentials once the old ones are void, in milliseconds.
-   */
+  /** @param graceMs how long a client has to reconnect after its credentials expire or are revoked, in milliseconds. */
   constructor(caller: Caller, graceMs: number) {
     this.caller = caller;
     this.permissions = caller.permissions;
     this.graceMs = graceMs;
   }
 
-  /** The client has presented credentials again. Call {@link review} to evaluate them. */
+  /** Replaces the credentials. Call {@link reauthorize} to evaluate them. */
   renew(caller: Caller): void {
     this.caller = caller;
     this.askedAt = 0;
@@ -40,7 +38,7 @@ export class SessionAuth {
     this.permissions = this.caller.currentPermissions();
   }
 
-  /** The reason why the client may not make that attachment, or `undefined` if it may. */
+  /** The error if the client may not create the attachment. */
   refusal({
     mailbox,
     agent,
@@ -56,8 +54,8 @@ export class SessionAuth {
   }
 
   /**
-   * Asks the client to reconnect if its credentials have expired or were withdrawn, and closes the session's connection
-   * if it does not do so in time.
+   * Asks the client to reconnect if its credentials have expired or were revoked. Closes the connection if the client
+   * does not reconnect within the grace period.
    */
   check(now: number, session: Cleared): void {
     const { source, expiresAt } = this.caller.principal;
@@ -65,7 +63,7 @@ export class SessionAuth {
       this.askedAt = 0;
       return;
     }
-    const what = `${source === 'cert' ? 'certificate' : 'token'} ${this.withdrawn ? 'was withdrawn' : 'has expired'}`;
+    const what = `${source === 'cert' ? 'certificate' : 'token'} ${this.withdrawn ? 'was revoked' : 'has expired'}`;
     if (this.askedAt === 0) {
       this.askedAt = now;
       session.goAway(`the ${what}; reconnect with a new one`, this.graceMs, false);

@@ -31,13 +31,15 @@ import type { FramePool } from './frame-pool.ts';
 import type { LeaseTokens } from './lease-token.ts';
 import type { Transport } from './frame-sender.ts';
 import { FrameSender, RESUMED } from './frame-sender.ts';
-import type { PrincipalQuotas } from '../quotas/principal-quotas.ts';
 import { SessionLeases } from './leases.ts';
 import { SessionPublishes } from './publishes.ts';
 import { SessionSettlements } from './settlements.ts';
 import type { TaskLookup } from '../tasks/lookup.ts';
 import type { NamespaceQuota } from '../quotas/namespace-quotas.ts';
 import { Traffic } from './traffic.ts';
+import type { Quotas } from '../quotas/quotas.ts';
+import type { Publisher } from '../tasks/publisher.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-level.ts';
 
 /** Settings shared by all sessions of a broker. Clients are told most of them in `Welcome`. Times in milliseconds. */
 export interface SessionSettings {
@@ -53,30 +55,28 @@ export interface SessionSettings {
   readonly batchTasks: number;
 }
 
-/** The dependencies of a {@link Session}. */
-export interface SessionOptions {
-  readonly id: string;
-  readonly client: string;
-  /** The caller that opened it. */
-  readonly caller: Caller;
-  readonly tenant: NamespaceQuota;
-  /** Cancels a task on behalf of the client. */
-  readonly cancel: TaskLookup['cancel'];
-  /** See `SessionLeasesOptions`. */
-  readonly seal: LeaseTokens;
-  /** The limits of its principal. Absent if principals have none of their own. */
-  readonly principals: PrincipalQuotas | undefined;
-  /** Shared by all sessions. */
-  readonly frames: FramePool;
+/** What all sessions of a broker share. */
+export interface SessionServices {
   readonly broker: Broker;
-  readonly clock: Clock;
+  readonly quotas: Quotas;
+  readonly publisher: Publisher;
+  readonly lookup: Pick<TaskLookup, 'cancel'>;
   readonly settings: SessionSettings;
+  readonly clock: Clock;
 }
 
-/** The feature level that this version speaks. */
-export const LEVEL = 2;
+/** The dependencies of a {@link Session}. */
+export interface SessionOptions extends SessionServices {
+  readonly id: string;
+  /** The client's name and version, for display. */
+  readonly client: string;
+  /** The caller that opened the session. */
+  readonly caller: Caller;
+  readonly seal: LeaseTokens;
+  readonly frames: FramePool;
+}
 
-/** The state while the first frame of a connection is read. Nothing is delivered until all of it has been handled. */
+/** The state while the first frame of a connection is processed. Deliveries wait for the end of that frame. */
 interface Opening {
   greeted: boolean;
   /** The attachments that the frame lists. */
@@ -86,17 +86,17 @@ interface Opening {
 }
 
 /**
- * The session of a client. Turns its frames into calls of the broker, and whatever the broker has for it into frames.
+ * The session of a client. Turns client frames into broker calls, and deliveries into server frames.
  *
- * A session outlives its connection. While it has none, the owners withhold deliveries. When the client has
- * reconnected, both sides repeat what the other one has not acknowledged.
+ * A session outlives its connection. While it is disconnected, the owners withhold deliveries. After a reconnect, each
+ * side resends what the other has not acknowledged.
  */
 export class Session implements LocalSession, ClientFrameVisitor {
   readonly session: string;
   readonly client: string;
   readonly stays = false;
   readonly startedAt: number;
-  /** The namespace that it is in. */
+  /** The quota of the session's namespace. */
   readonly tenant: NamespaceQuota;
   incarnation = 0;
   private readonly options: SessionOptions;
@@ -108,16 +108,17 @@ export class Session implements LocalSession, ClientFrameVisitor {
   private readonly publishes: SessionPublishes;
   private readonly settlements: SessionSettlements;
   private readonly tasks = new Traffic();
-  /** Attachments that owners had something for while the connection was full. */
+  /** Attachments whose deliveries were held back because the connection was full. */
   private readonly blocked = new Set<number>();
   private opening: Opening | undefined;
   private heardAt = 0;
-  /** How many times {@link checkAlive} was called since. */
+  /** The number of {@link checkAlive} calls since the last frame. */
   private checks = 0;
   private ended = false;
 
   constructor(options: SessionOptions) {
-    const { broker, clock, tenant, settings, principals, seal } = options;
+    const { broker, clock, quotas, publisher, settings, seal } = options;
+    const tenant = quotas.namespaceOf(options.caller);
     this.options = options;
     this.broker = broker;
     this.session = options.id;
@@ -126,17 +127,17 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.tenant = tenant;
     const outbound = (this.outbound = new FrameSender(clock, tenant.names, options.frames));
     const clearance = (this.clearance = new SessionAuth(options.caller, settings.graceMs));
-    const attachments = (this.attachments = new Attachments(broker, this, settings, () => {
-      principals?.host(clearance.caller);
-      tenant.host();
-    }));
+    const attachments = (this.attachments = new Attachments(broker, this, settings, () =>
+      quotas.addAgent(clearance.caller),
+    ));
     const abort = (lease: Uint8Array, reason: string): void => this.sayAborted(lease, reason);
     const leases = (this.leases = new SessionLeases({ session: this, broker, seal, abort }));
-    this.publishes = new SessionPublishes({
-      ...{ session: this.session, clock, broker, tenant, principals, clearance, outbound },
+    const context = {
+      origin: this.session,
       traffic: this.tasks,
-      reads: (agent) => attachments.reads(agent),
-    });
+      reads: (agent: string) => attachments.reads(agent),
+    };
+    this.publishes = new SessionPublishes({ context, publisher, auth: clearance, sender: outbound, clock });
     const { taskBytes } = settings;
     this.settlements = new SessionSettlements({ session: this, leases, broker, clock, taskBytes });
   }
@@ -161,7 +162,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     return this.outbound.unreadBytes;
   }
 
-  /** Whether it has published something that the log has not answered. */
+  /** Whether the session has published batches that the log has not acknowledged. */
   get publishing(): boolean {
     return this.publishes.pending;
   }
@@ -170,7 +171,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     return this.leases.count;
   }
 
-  /** The name of the principal that it belongs to. */
+  /** The name of the session's principal. */
   get principal(): string {
     return this.clearance.caller.principal.name;
   }
@@ -199,11 +200,9 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.attachments.rebind();
   }
 
-  // ── Its connection ───────────────────────────────────────────────────────────────────────────
+  // ── Connection ──
 
-  /**
-   * The client has connected or reconnected. {@link opened} follows once the rest of the first frame has been handled.
-   */
+  /** Starts or resumes the session on a connection. Call {@link opened} after the rest of the first frame. */
   connect(transport: Transport, hello: Hello, resumed: boolean, caller: Caller): void {
     const { options, broker, outbound } = this;
     const { settings } = options;
@@ -232,23 +231,20 @@ export class Session implements LocalSession, ClientFrameVisitor {
         },
         broker: broker.id,
         version: settings.version,
-        level: LEVEL,
+        level: FEATURE_LEVEL,
       },
     });
     if (resumed) this.leases.resumed(hello.inFlight);
     this.reauthorize();
   }
 
-  /**
-   * The whole first frame has been handled. Deliveries start only now, so that they respect the windows it contains.
-   */
+  /** Starts deliveries after the first frame has been processed, so that they respect the windows in that frame. */
   opened(): void {
     const { opening } = this;
     if (!opening || !this.connected) return;
     this.opening = undefined;
     const { attachments, isComplete } = opening;
-    // The client has detached the others in the meantime, but this broker was not told: the frame was lost, or went to
-    // another broker.
+    // Remove attachments that the client no longer lists. Its detach frame was lost, or went to another broker.
     if (isComplete || attachments.size > 0)
       for (const { number } of this.attachments.all()) if (!attachments.has(number)) this.leave(number);
     this.broker.relay.pause(this.session, false);
@@ -256,19 +252,19 @@ export class Session implements LocalSession, ClientFrameVisitor {
     for (const seat of this.attachments.values()) this.broker.seating.resume(seat);
   }
 
-  /** Whether this is the current connection. An earlier one may still deliver frames. */
+  /** Whether this is the current connection. Frames may still arrive on a replaced one. */
   isOn(transport: Transport): boolean {
     return this.outbound.transport === transport;
   }
 
-  /** The connection is gone. The session can still be resumed. */
+  /** Reports that a connection has closed. The session can still be resumed. */
   disconnected(transport: Transport): void {
     if (!this.isOn(transport)) return;
     this.outbound.disconnect();
     this.lost();
   }
 
-  /** The connection accepts frames again. */
+  /** Reports that the transport is writable again. */
   drained(): void {
     this.outbound.drained();
     this.broker.relay.pause(this.session, false);
@@ -293,7 +289,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.close(new HubError('aborted', RESUMED));
   }
 
-  /** Sends what is pending if the connection accepts it, then closes the connection. */
+  /** Sends the pending frame if the connection is writable, then closes the connection. */
   close(error?: HubError): void {
     if (!this.connected) return;
     this.outbound.close(error);
@@ -305,15 +301,15 @@ export class Session implements LocalSession, ClientFrameVisitor {
     if (!this.ended) this.broker.sessions.lose(this.session);
   }
 
-  /** Closes the connection if nothing was heard for too long, or if the client's credentials are no longer valid. */
+  /** Closes the connection after a heartbeat timeout, or if the client's credentials are no longer valid. */
   checkAlive(now: number): void {
     const { timeoutMs, heartbeatMs } = this.options.settings;
-    // The clock may have been set back. If it was set forward, or this process was suspended, all clients seem to have
-    // been silent, but only once.
+    // The clock may have been set back. After a forward jump or a process suspension all clients seem silent, so a
+    // timeout also requires enough checks.
     this.heardAt = Math.min(this.heardAt, now);
     this.checks++;
     if (now - this.heardAt > timeoutMs && this.checks * heartbeatMs > timeoutMs)
-      this.close(new HubError('deadline', 'no heartbeat was heard in time; reconnect'));
+      this.close(new HubError('deadline', 'heartbeat timeout; reconnect'));
     if (this.connected) this.clearance.check(now, this);
     this.outbound.rest();
   }
@@ -328,13 +324,13 @@ export class Session implements LocalSession, ClientFrameVisitor {
     }
   }
 
-  /** Records that the client has sent something. */
+  /** Records the arrival of a frame. */
   heard(now: number): void {
     this.heardAt = now;
     this.checks = 0;
   }
 
-  // ── Sink: what owners send to the client ─────────────────────────────────────────────────────
+  // ── Sink: messages from owners to the client ──
 
   ready(consumer: Consumer): boolean {
     if (this.takesMore) return true;
@@ -359,7 +355,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
       tenant.delivered();
     }
     this.outbound.deliver(delivery);
-    // Owners on other brokers can't ask before each delivery.
+    // Remote owners can't call `ready` before each delivery.
     if (!this.takesMore) this.broker.relay.pause(this.session, true);
   }
 
@@ -379,7 +375,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.sayAborted(this.leases.bytesOf(lease), reason);
   }
 
-  /** Tells the client that it does not hold a lease, given in the form that the client knows. */
+  /** Tells the client to abort a lease, which is given in its masked form. */
   private sayAborted(lease: Uint8Array, reason: string): void {
     this.outbound.say({ abort: [{ lease, reason }] });
   }
@@ -388,16 +384,16 @@ export class Session implements LocalSession, ClientFrameVisitor {
     if (this.takesMore) this.outbound.say({ progress: [progress] });
   }
 
-  // ── ClientFrameVisitor: what the client sends ────────────────────────────────────────────────
+  // ── ClientFrameVisitor: messages from the client ──
 
   hello(): void {
     if (this.opening?.greeted !== false)
-      throw new HubError('invalid', 'hello must be said once, in the first frame', { field: 'hello' });
+      throw new HubError('invalid', 'hello must be sent once, in the first frame', { field: 'hello' });
     this.opening.greeted = true;
   }
 
   attach(attach: Attach): void {
-    // Whatever follows a goodbye is ignored.
+    // Ignore messages after a goodbye.
     if (this.ended) return;
     const { attachment } = attach;
     const listed = this.opening?.attachments;
@@ -407,7 +403,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
       this.outbound.say({ attached: [refusal ? { attachment, refusal } : { attachment }] });
     try {
       this.tenant.names.entering(attach);
-      // The former one is not among those that a client lists when it comes back.
+      // A reconnecting client has reused the number, so the previous attachment is obsolete.
       if (isFirst && !this.attachments.has(attach)) this.leave(attachment);
       const refusal = this.clearance.refusal(attach);
       if (refusal) this.clearance.caller.refuse(refusal);
@@ -433,7 +429,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     tasks: Ranges,
     checked?: ReadonlySet<number>,
   ): void {
-    this.publishes.take(batch, durability, bytes, tasks, checked);
+    this.publishes.publish(batch, { bytes, tasks, durability, checked });
   }
 
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void {
@@ -468,22 +464,22 @@ export class Session implements LocalSession, ClientFrameVisitor {
       if (owner) this.broker.progress.report(owner, lease, this.session, update);
       else this.broker.relay.progress(this.session, lease.shard, update);
     } catch {
-      // Best effort: nobody needs the progress of a lease that has ended.
+      // Progress is best effort, and meaningless for a lease that has ended.
     }
   }
 
   cancel(call: CancelCall): void {
     const answer: Done<CancelOutcome> = (error, outcome) => {
       const what = error ? { refusal: refusalOf(0, error) } : { outcome };
-      // In the next turn, so that the worker hears of it first.
+      // Deferred by one tick, so that the worker's abort is sent first.
       this.options.clock.soon(() => this.outbound.say({ cancel: [{ call: call.call, ...what }] }));
     };
     if (call.mailbox === '')
       return answer(new HubError('invalid', 'mailbox must not be empty', { field: 'mailbox' }), undefined);
-    // It may be about a task that is just being published.
+    // The task may be in a batch that is still being published.
     this.publishes.after(() => {
       try {
-        this.options.cancel(this.tenant.names.entering(call), this.clearance.caller, answer);
+        this.options.lookup.cancel(this.tenant.names.entering(call), this.clearance.caller, answer);
       } catch (error) {
         answer(toHubError(error), undefined);
       }

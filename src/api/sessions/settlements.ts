@@ -11,8 +11,8 @@ import { answerBytes } from '../../wire/native/result.ts';
 import type { SessionLeases } from './leases.ts';
 
 /**
- * How much larger than its result a settlement may be, in bytes. It may have to go to another broker, and no link could
- * carry a settlement of any size.
+ * How much larger than its result a settlement may be, in bytes. A settlement must fit into a link frame, because its
+ * owner may be on another broker.
  */
 const ROOM_BYTES = 64 * 1024;
 
@@ -36,12 +36,12 @@ export class SessionSettlements {
     this.options = options;
   }
 
-  /** Handles the serialized settlements in `bytes`. The ticket receives the outcome of each. */
+  /** Processes the serialized settlements in `bytes`, and reports the outcome of each to the batch ack. */
   take(bytes: Uint8Array, settlements: Ranges, ticket: BatchAck): void {
     const now = this.options.clock.now();
     /** For each owner on this broker: index, start and end of every settlement that it accepted. */
     const taken = new Map<Owner, number[]>();
-    // Those in a row mostly have the same owner.
+    // Consecutive settlements usually have the same owner.
     let last: Owner | undefined;
     let parts: number[] = [];
     for (let index = 0; index < settlements.count; index++) {
@@ -73,10 +73,7 @@ export class SessionSettlements {
     }
   }
 
-  /**
-   * Settles a lease whose owner is on this broker, and returns the owner. Returns `undefined` if it is on another
-   * broker.
-   */
+  /** Settles a lease whose owner is on this broker, and returns the owner. Returns `undefined` for a remote owner. */
   private settle(bytes: Uint8Array, start: number, end: number, now: number): Owner | undefined {
     const { scan } = SessionSettlements;
     const { leases, session, taskBytes } = this.options;

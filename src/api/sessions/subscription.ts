@@ -5,68 +5,79 @@ import { seatOf } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Delivery } from '../../wire/native/delivery.ts';
 import { CreditWindow } from '../../core/credit.ts';
-import type { ServerCall } from '../../transport/grpc/call.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
-import { statusOf } from '../../obs/internal-errors.ts';
 import type { Action } from '../../auth/policy/permissions.ts';
 import type { Caller } from '../../auth/access-control.ts';
 import type { NamespaceQuota } from '../quotas/namespace-quotas.ts';
 
 /**
- * A stream that accepts no data for this long, in milliseconds, is closed. It is long because many agents work in the
- * loop in which they read, and don't subscribe again once their stream has ended. Dead connections are detected
- * separately.
+ * A stream that accepts no data for this long is closed, in milliseconds. The timeout is long because many agents
+ * process tasks inside their read loop, and don't resubscribe. Keepalive detects dead connections.
  */
 const STALL_MS = 300_000;
 const STALLED = new HubError(
   'exhausted',
-  `the stream took nothing for ${STALL_MS / 1000} s; subscribe again and read faster`,
+  `the client has not read from the stream for ${STALL_MS / 1000} s; subscribe again and read faster`,
 );
 /** The allowed backlog follows the client's speed, averaged over about this time, in milliseconds. */
 const SMOOTHING_MS = 100;
-/** How many messages may wait that are lost if the stream has no room for them. */
+/** The maximum number of buffered best-effort messages, which are dropped if the buffer is full. */
 const MAX_BEST_EFFORT = 1000;
-/** How many bytes may wait for a stream. A single message may be larger. */
+/** The maximum number of buffered bytes. A single message may be larger. */
 const WAITING_BYTES = 1024 * 1024;
 
-/** Translates the message delivered in `bytes[start, end)` into the one that the stream gets. */
+/** Translates the native message in `bytes[start, end)` into the subscription's protocol. */
 export type Translate = (bytes: Uint8Array, start: number, end: number, acceptedMs: number) => Buffer;
 
-/** Which messages of a mailbox a stream wants, and for which agent. */
+/** The agent of a subscription, and its filters. */
 export type Wanted = Pick<ConsumerSpec, 'agent' | 'types' | 'taskIds'>;
 
-/** The caller that subscribed, and the right that it needs for as long as the stream is open. */
+/** The subscribing caller, and the permission that it needs for as long as the stream is open. */
 export interface Grant {
   readonly caller: Caller;
-  readonly needs: Action & { readonly field: string };
+  readonly action: Action;
+  /** The request field that a refusal names. */
+  readonly field: string;
+}
+
+/** The response stream of a subscription. */
+export interface StreamSink {
+  /** The address of the client, for display. */
+  readonly peer: string;
+  /** Sends a message, and calls `written` when the transport has accepted it. */
+  write(message: Buffer, written?: () => void): void;
+  /** Ends the stream with an error. */
+  fail(error: HubError): void;
+  /** Registers a listener for the end of the stream, whichever side ends it. */
+  onClose(listener: () => void): void;
 }
 
 /** The dependencies of a {@link Subscription}. */
 export interface SubscriberOptions {
   /** 16 hexadecimal digits. */
   readonly id: string;
-  /** The kind of stream, for people. */
+  /** The kind of stream, for display. */
   readonly client: string;
   readonly tenant: Pick<NamespaceQuota, 'names' | 'delivered'>;
   readonly broker: Broker;
-  readonly call: ServerCall<Buffer, Buffer>;
+  readonly sink: StreamSink;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Whether it counts as an active agent. */
-  readonly works: boolean;
-  readonly leave: Grant;
-  /** Called when the stream has ended, whoever ended it. */
-  readonly ended: () => void;
+  /** Whether the subscription counts as an agent. */
+  readonly hostsAgent: boolean;
+  readonly grant: Grant;
+  /** Called when the stream has ended, whichever side ended it. */
+  readonly closed: () => void;
 }
 
 /**
- * A server-streaming call of a protocol without acknowledgements, as a sink for copies. Whatever was written to it
- * counts as delivered.
+ * A response stream of a protocol without acknowledgements, as a sink for copies. A message counts as delivered once it
+ * is written.
  *
- * All messages of one turn of the event loop are written together, and only one write is in progress at a time. How
- * much may wait follows the speed of the client, because all of it is lost if the connection breaks.
+ * All messages of one event loop tick are written together, and only one write is in progress at a time. The buffer
+ * size follows the client's speed, because buffered messages are lost if the connection breaks.
  */
 export class Subscription implements LocalSession {
   readonly session: string;
@@ -94,15 +105,15 @@ export class Subscription implements LocalSession {
   private open = true;
 
   constructor(options: SubscriberOptions) {
-    const { call } = options;
+    const { sink } = options;
     this.options = options;
     this.startedAt = options.clock.now();
     this.session = options.id;
     this.client = options.client;
-    this.agents = options.works ? 1 : 0;
-    this.principal = options.leave.caller.principal.name;
-    this.peer = call.getPeer();
-    call.on('close', () => this.gone());
+    this.agents = options.hostsAgent ? 1 : 0;
+    this.principal = options.grant.caller.principal.name;
+    this.peer = sink.peer;
+    sink.onClose(() => this.gone());
   }
 
   get connected(): boolean {
@@ -113,7 +124,7 @@ export class Subscription implements LocalSession {
     return this.open;
   }
 
-  /** Subscribes to copies of what is in that mailbox and of everything that arrives later. */
+  /** Subscribes to copies of the mailbox's current and future messages. */
   attach(mailbox: string, wanted: Wanted, translate: Translate): void {
     const { clock } = this.options;
     this.translate = translate;
@@ -169,10 +180,7 @@ export class Subscription implements LocalSession {
     this.schedule();
   }
 
-  /**
-   * Like {@link send}, for a message that nobody stores. Returns false if there is no room, in which case the message
-   * is lost.
-   */
+  /** Like {@link send}, for a best-effort message. Drops the message and returns false if the buffer is full. */
   offer(message: Buffer): boolean {
     const fits = this.hasRoom(MAX_BEST_EFFORT);
     if (fits) this.send(message);
@@ -197,10 +205,10 @@ export class Subscription implements LocalSession {
         this.send(this.translate(body, 0, body.length, acceptedMs));
       }
     } catch (error) {
-      // A message that can't be translated must not crash the broker, now and after every restart.
-      logger.error({ session: this.session, error }, 'a message was left out: it can not be translated');
+      // An untranslatable message must not crash the broker, which would repeat after every restart.
+      logger.error({ session: this.session, error }, 'skipped a message that cannot be translated');
     }
-    // Owners on other brokers can't ask before each delivery.
+    // Remote owners can't call `ready` before each delivery.
     if (!this.ready()) broker.relay.pause(this.session, true);
   }
 
@@ -219,18 +227,18 @@ export class Subscription implements LocalSession {
   goAway(): void {}
 
   reauthorize(): void {
-    const { caller, needs } = this.options.leave;
+    const { caller, action, field } = this.options.grant;
     if (!caller.isStillValid()) {
       return this.end(
-        new HubError('unauthenticated', 'the token was withdrawn; subscribe again with a new one'),
+        new HubError('unauthenticated', 'the token was revoked; subscribe again with a new one'),
       );
     }
-    const refusal = caller.currentPermissions().refusal(needs, needs.field);
+    const refusal = caller.currentPermissions().refusal(action, field);
     if (refusal) this.end(refusal);
   }
 
   checkAlive(now: number): void {
-    if (now >= this.options.leave.caller.principal.expiresAt) {
+    if (now >= this.options.grant.caller.principal.expiresAt) {
       return this.end(
         new HubError('unauthenticated', 'the token has expired; subscribe again with a new one'),
       );
@@ -242,9 +250,9 @@ export class Subscription implements LocalSession {
     this.end(new HubError('unavailable', 'the broker has stopped; subscribe again', { retryAfterMs: 1000 }));
   }
 
-  /** Ends the stream with that status. Data that is already being written still arrives. */
+  /** Ends the stream with an error. Messages that are already being written still arrive. */
   end(error: HubError): void {
-    if (this.open) this.options.call.fail(statusOf(this.options.tenant.names.error(error)));
+    if (this.open) this.options.sink.fail(this.options.tenant.names.error(error));
   }
 
   private hasRoom(messages: number): boolean {
@@ -261,7 +269,7 @@ export class Subscription implements LocalSession {
   }
 
   private write(): void {
-    const { call, clock } = this.options;
+    const { sink, clock } = this.options;
     if (!this.open || this.waiting.length === 0) return;
     const messages = this.waiting.splice(0);
     const since = clock.now();
@@ -270,10 +278,10 @@ export class Subscription implements LocalSession {
     this.writingSince = since;
     const last = messages.length - 1;
     for (const [index, message] of messages.entries())
-      call.write(message, index === last ? () => this.written() : undefined);
+      sink.write(message, index === last ? () => this.written() : undefined);
   }
 
-  /** The current write is complete. */
+  /** Called when the current write has completed. */
   private written(): void {
     const now = this.options.clock.now();
     const took = now - this.writingSince;
@@ -293,7 +301,7 @@ export class Subscription implements LocalSession {
     this.open = false;
     this.waiting = [];
     this.moving();
-    this.options.ended();
+    this.options.closed();
   }
 
   private moving(): void {

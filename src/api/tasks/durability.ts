@@ -8,14 +8,14 @@ export function durabilityOf(durability: Level): Durability {
   return (DURABILITY.indexOf(durability) + 1) as Durability;
 }
 
-/** The reason why this log can't provide the durability that a publisher demands, or `undefined` if it can. */
+/** The error if the log can't provide the durability that a publisher requires. */
 export function durabilityRefusal(
   { durability, copies = 1 }: Pick<Log, 'durability' | 'copies'>,
   demanded: number,
 ): HubError | undefined {
-  // What a single machine has flushed survives a power failure, but is lost with that machine.
+  // Data that one machine has synced survives a power failure, but not the loss of that machine.
   const alone = demanded === Durability.REPLICATED && copies < 3;
   if (!alone && demanded <= durabilityOf(durability)) return undefined;
-  const words = `this broker keeps tasks "${durability}" at best${alone ? ', on one machine' : ''}`;
+  const words = `the highest durability of this broker is "${durability}"${alone ? ', on one machine' : ''}`;
   return new HubError('precondition', words, { field: 'durability' });
 }

@@ -60,8 +60,8 @@ export class TaskList {
   }
 
   /**
-   * Returns one page. The caller needs the right to read the mailbox, or to be the requester that it filters by. Dead
-   * letters of a mailbox are left out if it may not read them, and did not ask for them.
+   * Returns one page. The caller must be allowed to read the mailbox, or to act as the requester in the filter. Dead
+   * letters that the caller may not read are omitted, unless the request names them, which is refused.
    */
   list(request: ListTasksRequest, caller: Caller, done: Done<ListTasksResponse>): void {
     const { broker, question } = this;
@@ -90,7 +90,7 @@ export class TaskList {
       if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
       else if (states.length === 0 && !permissions.may(readDead)) request.states = UNFINISHED;
     }
-    // If a mailbox has moved or is split, its tasks may be in any shard.
+    // If a mailbox has moved or is partitioned, its tasks may be in any shard.
     const asked = { namespace: names.namespace, request };
     if (mailbox === '' || !broker.atlas.isUntouched) return question.ofServed(asked, merged);
     question.ofShard(broker.shardOf(mailbox), asked, (error, part) =>
@@ -110,7 +110,7 @@ export class TaskList {
     const states = new Set(request.states);
     const owners = shards.filter((shard) => shard >= after.shard).map((shard) => broker.shards.owner(shard)!);
     const found: (Place & { readonly owner: Owner; readonly slot: number; readonly tag: number })[] = [];
-    /** What comes after this is on a later page. */
+    /** Tasks after this position belong to a later page. */
     let last: Place | undefined;
     const shorten = (): void => {
       found.sort(compare);
@@ -156,9 +156,9 @@ export class TaskList {
   }
 }
 
-/** Merges the parts into one page, and finds out where the next one begins. */
+/** Merges the partial pages into one, and computes the token of the next page. */
 function pageOf(parts: readonly Part[], size: number): ListTasksResponse {
-  // If a part has more tasks after its last one, they come before what the other parts list after that position.
+  // A truncated part may have more tasks before those that other parts list, so the page ends at the first truncation.
   const until = parts
     .flatMap((part) => (part.until ? [part.until] : []))
     .reduce<Place | undefined>((first, one) => (!first || compare(one, first) < 0 ? one : first), undefined);
@@ -181,7 +181,7 @@ function compare(a: Place, b: Place): number {
 function parseToken(token: string): Place {
   if (token === '') return { shard: -1, order: 0 };
   const match = /^(\d{1,5})\.(\d{1,16})$/.exec(token);
-  if (!match) throw new HubError('invalid', 'page_token is not one of this broker', { field: 'page_token' });
+  if (!match) throw new HubError('invalid', 'page_token is invalid', { field: 'page_token' });
   return { shard: Number(match[1]), order: Number(match[2]) };
 }
 
@@ -201,14 +201,14 @@ const part: Codec<Part> = {
     return writer.take();
   },
   read(bytes) {
-    const reader = new BoundedReader('a list of tasks of another broker');
+    const reader = new BoundedReader('a task list from another broker');
     reader.open(bytes, 0, bytes.length);
     const more = reader.u8() === 1;
     const until = { shard: reader.u16(), order: reader.f64() };
     const orders: number[] = [];
     for (let left = reader.u32(); left > 0; left--) orders.push(reader.f64());
     const { tasks: views } = tasks.read(bytes.subarray(reader.at));
-    if (views.length !== orders.length) throw reader.corrupt('is not of one piece');
+    if (views.length !== orders.length) throw reader.corrupt('has inconsistent lengths');
     const rows = views.map((view, index) => ({ shard: view.shard, order: orders[index]!, view }));
     return { rows, until: more ? until : undefined };
   },
@@ -224,7 +224,7 @@ function belongsTo(name: string, mailbox: string): boolean {
   return isPartOf(name, mailbox) || isPartOf(sourceMailbox(name), mailbox);
 }
 
-/** Whether `name` is the mailbox itself or one of its parts. */
+/** Whether `name` is the mailbox itself or one of its partitions. */
 function isPartOf(name: string, mailbox: string): boolean {
   return name === mailbox || (name.startsWith(mailbox) && laneOf(name)?.base === mailbox);
 }

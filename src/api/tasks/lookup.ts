@@ -31,12 +31,12 @@ import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { Caller } from '../../auth/access-control.ts';
 
 /**
- * How many tasks with the same id a broker looks for if the caller's rights are limited. Tasks that it may not see must
- * not hide the one that it may.
+ * How many tasks with the same id a broker returns for a caller with limited permissions, so that tasks which the
+ * caller may not see don't hide the caller's own.
  */
 const NAMESAKES = 100;
 
-/** Finds and cancels single tasks anywhere in the cluster, according to the rights of the caller. */
+/** Finds and cancels single tasks anywhere in the cluster, within the caller's permissions. */
 export class TaskLookup {
   private readonly broker: Broker;
   private readonly clock: Clock;
@@ -67,7 +67,7 @@ export class TaskLookup {
         this.findHere(question, shards, NAMESAKES, (error, found) => {
           if (error) return done(error, undefined);
           const tasks = found.map((one) => this.viewOf(question.request, one));
-          // Many reports would not fit into one message between brokers.
+          // The progress of many tasks would not fit into one message between brokers.
           for (const task of tasks) delete task.progress;
           done(undefined, create(ListTasksResponseSchema, { tasks }));
         }),
@@ -84,20 +84,20 @@ export class TaskLookup {
     const answered: Done<GetTaskResponse> = (error, response) => {
       if (error) return done(error, undefined);
       if (response.task) redact(response.task, permissions);
-      // Who may work on a mailbox may see its tasks, but not what others have answered.
+      // Workers of a mailbox may see its tasks, but not the results of other workers.
       if (
         response.result &&
         !permissions.may({ verb: 'read', resource: replyMailbox(response.result.requester) })
       )
         delete response.result;
       if (response.task || mailbox === '') return done(undefined, response);
-      // A caller without the right to read the mailbox may not know either whether the task exists.
+      // A caller that may not read the mailbox must not learn whether the task exists.
       refusing(() => caller.require({ verb: 'read', resource: mailbox }, 'mailbox'), done, response);
     };
     this.find(request, caller, (view) => maySee(permissions, view), answered);
   }
 
-  /** Cancels a task. The caller must be its requester, or have the right to manage its mailbox. */
+  /** Cancels a task. The caller must be its requester, or be allowed to manage its mailbox. */
   cancel(
     { mailbox, taskId, reason }: Pick<CancelCall, 'mailbox' | 'taskId' | 'reason'>,
     caller: Caller,
@@ -129,7 +129,8 @@ export class TaskLookup {
   }
 
   /**
-   * Finds a task for which `fits` returns true. For callers with limited rights, all tasks with that id are examined.
+   * Finds a task that satisfies the predicate. For a caller with limited permissions, all tasks with the id are
+   * examined.
    */
   private find(
     request: GetTaskRequest,
@@ -153,7 +154,7 @@ export class TaskLookup {
       if (error) return done(error, undefined);
       const { task } = response;
       if (task) return done(undefined, fits(task) ? response : create(GetTaskResponseSchema));
-      // The task may not have been moved yet to where its mailbox lives now, or be held where that lived before.
+      // After a placement change, the task may still be queued or leased in the mailbox's previous shard.
       if (broker.atlas.isUntouched) done(undefined, response);
       else this.findAnywhere(asked, caller, fits, done);
     });
@@ -170,7 +171,7 @@ export class TaskLookup {
     if (caller.currentPermissions().limited) {
       const among = ({ tasks }: ListTasksResponse): TaskView | undefined => tasks.find(fits);
       const { taskId, mailbox: asked } = request;
-      // What else was asked for is only taken from the task that is found.
+      // Search by id only; the payload and the result are fetched for the one task that matches.
       return this.sameId.ofAll(
         { namespace, request: create(GetTaskRequestSchema, { taskId, mailbox: asked }) },
         (error, responses) => {
@@ -216,7 +217,7 @@ export class TaskLookup {
     };
     look((found) => {
       if (found.length > 0) return done(undefined, found);
-      // It may have been acknowledged, and not be read from the log yet.
+      // The task may be acknowledged, but not yet applied from the log.
       allToEnd(owners, (error) => {
         if (error) done(error, undefined);
         else look((late) => done(undefined, late));
@@ -261,8 +262,8 @@ function isAskedBy(permissions: Permissions, { requester }: TaskView): boolean {
 }
 
 /**
- * Whether all that is known about a task is that its id was used in the mailbox, and how it ended. Publishing the id
- * again would reveal as much.
+ * Whether the view reveals only that the id was used in the mailbox, and the outcome. Republishing the id would reveal
+ * the same.
  */
 function isKnownEnd(permissions: Permissions, { mailbox, acceptedAtMs }: TaskView): boolean {
   return acceptedAtMs === 0n && permissions.reaches(mailbox);

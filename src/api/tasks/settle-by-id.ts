@@ -1,4 +1,3 @@
-import { create, toBinary } from '@bufbuild/protobuf';
 import type { Place } from '../../broker/tasks/settle-by-id.ts';
 import { answer, askedIn, endsTask, placeIn, requesterOf } from '../../broker/tasks/settle-by-id.ts';
 import type { Broker } from '../../broker/broker.ts';
@@ -12,7 +11,7 @@ import { Outcome } from '../../core/shard/state.ts';
 import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
-import { asBuffer, ByteWriter } from '../../wire/codec/bytes.ts';
+import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { MAX_ID_BYTES } from '../../wire/native/task-scan.ts';
 import {
   answerOf,
@@ -21,16 +20,14 @@ import {
   outcomeOf,
   readProgress,
   readResult,
-} from '../../frontend/eventbus/translate.ts';
-import { PublishResponseSchema } from '../../wire/gen/eventbus/eventbus_pb.ts';
+} from '../../wire/eventbus/reports.ts';
 import { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import type { Caller } from '../../auth/access-control.ts';
-import { promised } from '../../auth/access-control.ts';
+import { promised } from '../../std/done.ts';
+import type { ProgressReport, ResultReport } from '../../wire/eventbus/reports.ts';
+import type { Subscriptions } from '../sessions/subscriptions.ts';
 
-/** `PublishResponse{success: true}`, serialized. */
-export const SUCCESS = Buffer.of(0x08, 0x01);
-
-/** How long to wait until other brokers have received a result for all streams, in milliseconds. */
+/** The timeout for broadcasting the result of an unknown task to the other brokers, in milliseconds. */
 const FOR_ALL_MS = 2000;
 
 /** The dependencies of {@link SettleById}. */
@@ -39,41 +36,37 @@ export interface ReportsOptions {
   readonly clock: Clock;
   /** The maximum size of a report, in bytes. */
   readonly taskBytes: number;
-  /** Sends a `PublishTaskResultRequest` for an unknown task to all result streams of the namespace at this broker. */
-  readonly resultForAll: (namespace: string, request: Buffer) => void;
+  readonly subscriptions: Pick<Subscriptions, 'broadcastResult'>;
 }
 
-type Result = ReturnType<typeof readResult>;
-type Progress = ReturnType<typeof readProgress>;
+type Report = ResultReport | ProgressReport;
 
-/** A report, and the mailbox of the task that it refers to. */
-interface Report<T> {
+/** A report, and the mailbox in which its task is expected. */
+interface Addressed<T extends Report> {
   readonly mailbox: string;
-  /** The serialized event bus request, and its decoded content. */
-  readonly request: Buffer;
-  readonly said: T;
+  readonly report: T;
 }
 
-/** The outcome of a report. `late` means that the task had already ended differently. */
+/** What became of a report. `late` means that the task had already ended with another outcome. */
 const Fate = { unknown: 0, taken: 1, late: 2 } as const;
 type Fate = (typeof Fate)[keyof typeof Fate];
 
 /**
- * Handles results and progress from agents that name the task and themselves instead of a lease.
+ * Handles results and progress that name a task id and an executor instead of a lease.
  *
- * A report refers to the task with that id in the executor's own mailbox or, if there is none, to one that was
- * delivered without a lease anywhere, preferably one that has no result yet. If there is no such task either, everybody
- * who listens gets the report.
+ * A report refers to the task with that id in the executor's own mailbox. If there is none, it refers to a task in any
+ * mailbox that was delivered without a lease, preferably one without a result. If there is none either, the report is
+ * broadcast to all subscriptions of the namespace.
  */
 export class SettleById {
   private readonly options: ReportsOptions;
-  private readonly results: ShardRpc<Report<Result>, Fate>;
-  private readonly progresses: ShardRpc<Report<Progress>, Fate>;
+  private readonly results: ShardRpc<Addressed<ResultReport>, Fate>;
+  private readonly progresses: ShardRpc<Addressed<ProgressReport>, Fate>;
   private readonly places: ShardRpc<Scoped<string>, Place | undefined>;
   private readonly strays: BrokerRpc<Scoped<Buffer>, undefined>;
 
   constructor(options: ReportsOptions) {
-    const { broker, resultForAll } = options;
+    const { broker, clock, subscriptions } = options;
     const { router } = broker;
     this.options = options;
     this.results = router.defineShardRpc(
@@ -102,75 +95,69 @@ export class SettleById {
     this.strays = router.toBrokers(
       { name: 'ResultForAll', request: scoped(bytes), response: nothing },
       ({ namespace, request }, done) => {
-        resultForAll(namespace, request);
+        const report = readResult(request);
+        const result = nativeResult(report, { to: '', type: '', requester: '', now: clock.now() });
+        subscriptions.broadcastResult(namespace, report.message.taskId, result);
         done(undefined, undefined);
       },
     );
   }
 
-  /** Handles an `eventbus.PublishTaskResultRequest`. Returns a serialized `PublishResponse`. */
-  async result(request: Buffer, caller: Caller): Promise<Buffer> {
-    const said = readResult(request);
-    this.checkSize(said.bytes, 'result');
-    const taken = await this.take(this.results, request, said, caller);
+  /** Ends a task with a result. Resolves with false if the task has already ended differently. */
+  async result(report: ResultReport, caller: Caller): Promise<boolean> {
+    this.checkSize(report.bytes, 'result');
+    const taken = await this.take(this.results, report, caller);
     const { namespace } = caller.names;
-    if (taken === Fate.unknown) this.strays.ofEach({ namespace, request }, FOR_ALL_MS, () => {});
-    return taken === Fate.late ? late() : SUCCESS;
+    if (taken === Fate.unknown)
+      this.strays.ofEach({ namespace, request: report.request }, FOR_ALL_MS, () => {});
+    return taken !== Fate.late;
   }
 
-  /** Handles an `eventbus.PublishTaskProgressRequest`. Returns a serialized `PublishResponse`. */
-  async progress(request: Buffer, caller: Caller): Promise<Buffer> {
+  /** Passes progress to the requester of its task. */
+  async progress(report: ProgressReport, caller: Caller): Promise<void> {
     const { broker, clock } = this.options;
-    const said = readProgress(request);
-    this.checkSize(said.bytes, 'progress');
-    const taken = await this.take(this.progresses, request, said, caller);
-    if (taken === Fate.unknown) {
-      // Carries the namespace, even if there is no executor.
-      const to = qualified(caller.names.namespace, said.message.executorAgentId);
-      const by = { to, requester: '', now: clock.now() };
-      const stray = nativeProgress(said, by);
-      broker.progress.passToAll(caller.names.namespace, stray);
-    }
-    return SUCCESS;
+    this.checkSize(report.bytes, 'progress');
+    if ((await this.take(this.progresses, report, caller)) !== Fate.unknown) return;
+    const { namespace } = caller.names;
+    // Carries the namespace, even if there is no executor.
+    const to = qualified(namespace, report.message.executorAgentId);
+    broker.progress.passToAll(namespace, nativeProgress(report, { to, requester: '', now: clock.now() }));
   }
 
   /**
-   * Passes a report to the broker that serves its task, provided that the executor may report on it. Returns `unknown`
-   * if there is no such task.
+   * Authorizes a report, and passes it to the owner of its task. Returns `unknown` if there is no such task.
    *
    * @throws HubError `permission` if the caller may not act as the executor, or `not_found` if the task is unknown and
-   *   the caller may not broadcast.
+   * the caller may not broadcast.
    */
-  private async take<T extends Result | Progress>(
-    question: ShardRpc<Report<T>, Fate>,
-    request: Buffer,
-    said: T,
+  private async take<T extends Report>(
+    question: ShardRpc<Addressed<T>, Fate>,
+    report: T,
     caller: Caller,
   ): Promise<Fate> {
-    const { taskId: id, executorAgentId } = said.message;
+    const { taskId: id, executorAgentId } = report.message;
     const executor = caller.names.qualify(executorAgentId, 'executor_agent_id');
     const permissions = caller.currentPermissions();
     if (permissions.limited) caller.require({ verb: 'be', resource: executor }, 'executor_agent_id');
-    const taken = await this.takeFrom(question, request, said, caller);
+    const taken = await this.takeFrom(question, report, caller);
     if (taken !== Fate.unknown || permissions.reaches(BROADCAST)) return taken;
     throw new HubError('not_found', `there is no task ${id} that ${executor} could report on`, {
       field: 'task_id',
     });
   }
 
-  private async takeFrom<T extends Result | Progress>(
-    question: ShardRpc<Report<T>, Fate>,
-    request: Buffer,
-    said: T,
+  private async takeFrom<T extends Report>(
+    question: ShardRpc<Addressed<T>, Fate>,
+    report: T,
     caller: Caller,
   ): Promise<Fate> {
     const { broker } = this.options;
     const { names } = caller;
     const permissions = caller.currentPermissions();
-    const { taskId: id, executorAgentId: executor } = said.message;
+    const { taskId: id, executorAgentId: executor } = report.message;
     if (Buffer.byteLength(id) > MAX_ID_BYTES) return Fate.unknown;
     const ask = (mailbox: string): Promise<Fate> =>
-      promised((done) => question.ofShard(broker.shardOf(mailbox), { mailbox, request, said }, done));
+      promised((done) => question.ofShard(broker.shardOf(mailbox), { mailbox, report }, done));
     if (isAgentId(executor)) {
       const taken = await ask(names.qualify(executor, 'executor_agent_id'));
       if (taken !== Fate.unknown) return taken;
@@ -185,13 +172,13 @@ export class SettleById {
     return found ? ask(found.mailbox) : Fate.unknown;
   }
 
-  private resultHere({ mailbox, said: result }: Report<Result>, done: Done<Fate>): void {
+  private resultHere({ mailbox, report: result }: Addressed<ResultReport>, done: Done<Fate>): void {
     const { broker, clock } = this.options;
     const { taskId, executorAgentId: executor, status, errorMessage } = result.message;
     const asked = askedIn(broker, mailbox, taskId);
     const outcome = outcomeOf(status);
     if (!asked) return done(undefined, Fate.unknown);
-    // Reporting the same outcome again is fine.
+    // Repeating the same outcome is idempotent.
     const again = asked.state === 'ended' && asked.outcome === outcome && outcome !== 0;
     if (asked.state === 'ended') return done(undefined, again ? Fate.taken : Fate.late);
     const { owner } = asked;
@@ -217,7 +204,7 @@ export class SettleById {
     else done(undefined, Fate.late);
   }
 
-  private progressHere({ mailbox, said: progress }: Report<Progress>): Fate {
+  private progressHere({ mailbox, report: progress }: Addressed<ProgressReport>): Fate {
     const { broker, clock } = this.options;
     const asked = askedIn(broker, mailbox, progress.message.taskId);
     if (!asked) return Fate.unknown;
@@ -236,11 +223,6 @@ export class SettleById {
   }
 }
 
-function late(): Buffer {
-  const error = 'the task has ended before; this result was not kept';
-  return asBuffer(toBinary(PublishResponseSchema, create(PublishResponseSchema, { success: false, error })));
-}
-
 function isAgentId(name: string): boolean {
   try {
     checkAgentId(name, 'executor');
@@ -250,9 +232,9 @@ function isAgentId(name: string): boolean {
   }
 }
 
-function reportOf<T>(read: (request: Buffer) => T): Codec<Report<T>> {
+function reportOf<T extends Report>(read: (request: Buffer) => T): Codec<Addressed<T>> {
   return {
-    write({ mailbox, request }) {
+    write({ mailbox, report: { request } }) {
       const writer = new ByteWriter(mailbox.length + request.length + 16);
       writer.longText(mailbox);
       writer.bytes(request);
@@ -262,8 +244,7 @@ function reportOf<T>(read: (request: Buffer) => T): Codec<Report<T>> {
       const reader = new BoundedReader('a report from another broker');
       reader.open(written, 0, written.length);
       const mailbox = reader.longText();
-      const request = written.subarray(reader.at);
-      return { mailbox, request, said: read(request) };
+      return { mailbox, report: read(written.subarray(reader.at)) };
     },
   };
 }
@@ -272,9 +253,7 @@ const fate: Codec<Fate> = {
   write: (value) => Buffer.of(value),
   read: ([value]) => (value === Fate.taken || value === Fate.late ? value : Fate.unknown),
 };
-/**
- * The mailbox, preceded by a line feed if the task there has already been answered. Mailboxes can't contain line feeds.
- */
+/** The mailbox, preceded by a line feed if the task already has a result. Mailbox names can't contain line feeds. */
 const place: Codec<Place | undefined> = {
   write: (one) => Buffer.from(one ? `${one.answered ? '\n' : ''}${one.mailbox}` : ''),
   read(written) {

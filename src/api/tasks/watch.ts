@@ -12,9 +12,9 @@ import {
   WatchTasksResponseSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Caller } from '../../auth/access-control.ts';
-import { promised } from '../../auth/access-control.ts';
+import { promised } from '../../std/done.ts';
 
-/** Tells what happens to the tasks of a mailbox, whichever brokers serve it. */
+/** Reads the task events of a mailbox from the owners of its partitions. */
 export class TaskWatch {
   private readonly broker: Broker;
   private readonly question: ShardRpc<WatchTasksRequest, WatchTasksResponse>;
@@ -39,12 +39,12 @@ export class TaskWatch {
         field: 'mailbox',
       });
     caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
-    // `shard:position`, for each shard that has a part of the mailbox.
+    // The cursor is a list of `shard:position`, one for each shard with a partition of the mailbox.
     const positions = new Map(after.split(',').map((part) => part.split(':') as [string, string]));
     const shards = new Set(atlas.partitions(mailbox).map((lane) => atlas.shardOf(lane)));
     const answers = await Promise.all(
       [...shards].map(async (shard) => {
-        // A shard that has none is new to this mailbox.
+        // A shard that is missing from the cursor has received a partition since the last call.
         const position = after === '' ? '' : (positions.get(String(shard)) ?? 'none');
         const question = create(WatchTasksRequestSchema, { ...request, after: position });
         const answer = await promised<WatchTasksResponse>((done) =>

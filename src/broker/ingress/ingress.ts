@@ -71,9 +71,9 @@ export interface PublishContext {
   /** Whether the session reads the results of this agent. Default: true. */
   readonly reads?: ((requester: string) => boolean) | undefined;
   /** The namespace that all names in the tasks must belong to. */
-  readonly namespace?: string | undefined;
+  readonly namespace: string;
   /** Authorizes each task. Returns an error if the publisher may not publish the task. */
-  readonly guard?: ((mailbox: string, type: string, requester: string) => HubError | undefined) | undefined;
+  readonly guard: (mailbox: string, type: string, requester: string) => HubError | undefined;
   /**
    * Returns an error if the publisher has reached a limit. A task that is already in the log is acknowledged anyway.
    */
@@ -167,7 +167,7 @@ export class Ingress {
     else this.appender.addImported(shard, imported, index, ack);
   }
 
-  private beginBatch({ namespace = DEFAULT_NAMESPACE, origin }: PublishContext): void {
+  private beginBatch({ namespace, origin }: PublishContext): void {
     this.scan =
       namespace === DEFAULT_NAMESPACE
         ? this.bareScan
@@ -206,7 +206,7 @@ export class Ingress {
   private read(bytes: Uint8Array, start: number, end: number, context: PublishContext): void {
     const { scan } = this;
     const { taskBytes, clock } = this.options;
-    const { namespace = DEFAULT_NAMESPACE } = context;
+    const { namespace } = context;
     if (end - start > (namespace === DEFAULT_NAMESPACE ? taskBytes : taskBytes + NAMESPACE_BYTES))
       throw tooLarge(end - start, taskBytes);
     scan.read(bytes, start, end);
@@ -216,7 +216,7 @@ export class Ingress {
       if (scan.ttl > 0) scan.head.deadline = Math.min(LAST_MS, clock.now() + scan.ttl);
     }
     if (namespace !== DEFAULT_NAMESPACE) checkNamespace(namespace, scan);
-    const refusal = context.guard?.(scan.mailbox, scan.type, scan.requester);
+    const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
     if (refusal) throw refusal;
     if (scan.requester !== '' && context.reads?.(scan.requester) === false) scan.head.flags |= Flag.shared;
   }
@@ -297,7 +297,7 @@ export class Ingress {
     const shards: number[] = [];
     let count = 0;
     for (let shard = 0; shard < log.shards; shard++) {
-      const recipients = fullness.recipients(shard, context.namespace ?? DEFAULT_NAMESPACE);
+      const recipients = fullness.recipients(shard, context.namespace);
       if (recipients > 0 || !fullness.isExact(shard)) shards.push(shard);
       count += recipients;
     }

@@ -1,28 +1,28 @@
-import type { Health, HealthCheck } from '../../api/admin/health.ts';
-import type { DrainStatus } from '../../transport/http/server.ts';
+import type { Health, HealthCheck } from '../../api/admin/ops-target.ts';
+import type { DrainStatus } from '../../api/admin/ops-target.ts';
 import type { Capacity } from '../../wire/documents/capacity.ts';
 
-/** The answer of each worker, by number. */
+/** The reply of each child process, with its index. */
 export type ChildReplies<T> = readonly (readonly [index: number, said: T])[];
 
-/** The health of a worker, or why it did not answer. */
+/** The health of a child process, or why it did not reply. */
 export type WorkerHealth =
   | { readonly state: 'ready'; readonly health: Health }
-  /** It does not serve, and is being restarted. */
+  /** The child is not serving, and is being restarted. */
   | { readonly state: 'away'; readonly message: string }
-  /** It serves, but does not answer. */
+  /** The child was serving, but does not reply. */
   | { readonly state: 'mute' };
 
 /**
- * Combines the load of all workers into that of one broker: sums where they make sense, otherwise the highest value.
- * Shards name their worker. There must be at least one answer.
+ * Combines the load of all child processes into that of one broker: sums where they make sense, otherwise the maximum.
+ * Each shard names its process in `worker`. There must be at least one reply.
  */
 export function aggregateCapacity(broker: string, workers: number, said: ChildReplies<Capacity>): Capacity {
   const documents = said.map(([, document]) => document);
   const sum = (of: (document: Capacity) => number): number =>
     documents.reduce((total, document) => total + of(document), 0);
   const most = (of: (document: Capacity) => number): number => Math.max(...documents.map(of));
-  // Only reported if all workers have answered, with the same user.
+  // Only reported if all children have replied, with the same user.
   const users = new Set(documents.map(({ natsUser }) => natsUser));
   const natsUser = users.size === 1 && said.length === workers ? documents[0]?.natsUser : undefined;
   return {
@@ -50,7 +50,7 @@ export function aggregateCapacity(broker: string, workers: number, said: ChildRe
   };
 }
 
-/** Combines the progress of a drain. Workers that have ended have nothing left. */
+/** Combines the progress of a drain. Children that have exited have nothing left to drain. */
 export function aggregateDrain(draining: boolean, statuses: readonly DrainStatus[]): DrainStatus {
   const sum = (of: (status: DrainStatus) => number): number =>
     statuses.reduce((total, status) => total + of(status), 0);
@@ -65,8 +65,8 @@ export function aggregateDrain(draining: boolean, statuses: readonly DrainStatus
 }
 
 /**
- * Combines the health of all workers, which must all be live and ready. A worker that is being restarted only affects
- * readiness, because restarting the others would not help it.
+ * Combines the health of all child processes, which must all be live and ready. A child that is being restarted affects
+ * only readiness, because restarting the others would not help it.
  */
 export function aggregateHealth(
   whole: { readonly version: string; readonly uptimeMs: number; readonly now: number },
@@ -80,7 +80,7 @@ export function aggregateHealth(
       return worker.health.checks.map((check) => ({ ...check, name: named(check.name) }));
     }
     if (worker.state === 'mute') {
-      return [{ ...bad, name: named('broker'), concerns: 'life', message: 'does not answer' }];
+      return [{ ...bad, name: named('broker'), concerns: 'life', message: 'does not respond' }];
     }
     return [{ ...bad, name: named('accepting'), concerns: 'readiness', message: worker.message }];
   });

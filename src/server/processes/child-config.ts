@@ -2,21 +2,21 @@ import { hostname } from 'node:os';
 import type { Config } from '../../config/schema.ts';
 import { portOf } from '../../config/schema.ts';
 
-/** The part of one worker. */
+/** The configuration of one child process. */
 export interface ChildConfig {
   readonly config: Config;
-  /** The port at which clients reach this particular worker; undefined if they are never directed to it. */
+  /** The port at which clients reach this particular child; undefined if they are never redirected to it. */
   readonly ownPort: number | undefined;
 }
 
-/** The common name of all workers: for `pod-0`, they are `pod-0.w1`, `pod-0.w2` and so on. */
+/** The base name of all children: for `pod-0`, they are `pod-0.w1`, `pod-0.w2` and so on. */
 export function nameOf({ service }: Config): string {
   return service.name ?? hostname();
 }
 
 /**
- * Derives the configuration of worker `index`, from 1: a broker with its own name and address. Memory limits of the
- * process are divided among the workers; all other limits apply to each of them.
+ * Derives the configuration of child `index`, from 1: a broker with its own name and address. Memory limits are divided
+ * among the children; all other limits apply to each of them.
  */
 export function shareOf(config: Config, index: number): ChildConfig {
   const { workers, service, limits, grpc, cluster } = config;

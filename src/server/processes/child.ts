@@ -1,9 +1,9 @@
-/** The entry point of a worker process, started by the primary process only. */
+/** The entry point of a child process of `--workers`, started by the primary process only. */
 import { createLogger } from '../logger.ts';
 import type { PlacementRules } from '../../core/placement/rules.ts';
 import type { BrokerProcess } from '../server.ts';
 import { startBroker } from '../server.ts';
-import type { HttpSubject } from '../../transport/http/server.ts';
+import type { OpsTarget } from '../../api/admin/ops-target.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
 import type { Answers, FromWorker, Question, Start, ToWorker } from './messages.ts';
@@ -57,7 +57,7 @@ async function start({ index, config, level }: Start): Promise<void> {
   fail(await failed);
 }
 
-/** Ends this process. The primary reports the error, as that of the command or of this worker. */
+/** Exits. The primary reports the error, as that of the command or of this child. */
 function fail(error: HubError): void {
   process.exitCode = 1;
   const end = (): never => process.exit(1);
@@ -76,7 +76,7 @@ async function stop(): Promise<void> {
 
 async function answer(id: number, question: Question, rules: PlacementRules | undefined): Promise<void> {
   try {
-    if (broker === undefined) throw new HubError('unavailable', 'this worker does not serve yet');
+    if (broker === undefined) throw new HubError('unavailable', 'this worker is not ready yet');
     tell({ kind: 'answer', id, value: await answersOf(broker.subject, rules)[question]() });
   } catch (error) {
     tell({ kind: 'refusal', id, error: faultOf(toHubError(error)) });
@@ -84,7 +84,7 @@ async function answer(id: number, question: Question, rules: PlacementRules | un
 }
 
 function answersOf(
-  { health, metrics, capacity, drain, placement }: HttpSubject,
+  { health, metrics, capacity, drain, placement }: OpsTarget,
   rules: PlacementRules | undefined,
 ): { readonly [Q in Question]: () => Answers[Q] | Promise<Answers[Q]> } {
   return {
@@ -102,13 +102,13 @@ function answersOf(
     },
     placement: () => placement.read(),
     place: () => {
-      if (rules === undefined) throw new HubError('internal', 'there are no rules to place by');
+      if (rules === undefined) throw new HubError('internal', 'the request has no placement rules');
       return placement.change(rules);
     },
   };
 }
 
-/** Sends a message to the primary. If that is gone, this process ends, too. */
+/** Sends a message to the primary. If the primary has exited, this process exits, too. */
 function tell(message: FromWorker): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {});
 }

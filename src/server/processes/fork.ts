@@ -3,14 +3,14 @@ import { fileURLToPath } from 'node:url';
 import type { FromWorker } from './messages.ts';
 import type { Spawn } from './supervisor.ts';
 
-/** Path of the worker, from source or from the package. */
+/** The path of the child's entry point, in the source or in the package. */
 const MAIN = fileURLToPath(
   new URL(`child${import.meta.url.endsWith('.ts') ? '.ts' : '.js'}`, import.meta.url),
 );
 
 /**
- * Runs workers as child processes that share ports. This process listens, and gives them connections in turn. They
- * end with it.
+ * Returns a function that forks child processes with shared ports. The primary process listens, and distributes
+ * connections round-robin. The children are killed when it exits.
  */
 export function forks(): Spawn {
   // Configurations contain values that JSON can't represent.
@@ -23,11 +23,11 @@ export function forks(): Spawn {
     const worker = cluster.fork();
     worker.on('message', (message: FromWorker) => said(message));
     worker.on('error', (error) => {
-      // If there is a process, `exit` reports its end; this error is then only about a message that was not sent.
+      // If the process exists, `exit` reports its end, and this error only concerns a message that was not sent.
       if (worker.process.pid === undefined) ended(`could not be started (${error.message})`);
     });
     worker.once('exit', (code, signal) =>
-      ended(signal ? `was ended by ${signal}` : `ended with code ${String(code)}`),
+      ended(signal ? `was killed by ${signal}` : `exited with code ${String(code)}`),
     );
     return {
       pid: worker.process.pid,

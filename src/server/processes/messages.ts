@@ -1,6 +1,6 @@
 import type { Config } from '../../config/schema.ts';
-import type { DrainStatus } from '../../transport/http/server.ts';
-import type { Health } from '../../api/admin/health.ts';
+import type { DrainStatus } from '../../api/admin/ops-target.ts';
+import type { Health } from '../../api/admin/ops-target.ts';
 import type { PlacementRules } from '../../core/placement/rules.ts';
 import type { ErrorCode } from '../../std/errors.ts';
 import { HubError } from '../../std/errors.ts';
@@ -8,7 +8,7 @@ import type { LogLevel } from '../../std/logger.ts';
 import type { Capacity } from '../../wire/documents/capacity.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
 
-/** The answer to each question that a worker can be asked. */
+/** The response type of each method that the primary process can call on a child. */
 export interface Answers {
   readonly health: Health;
   readonly metrics: string;
@@ -20,20 +20,20 @@ export interface Answers {
   readonly place: PlacementDocument;
 }
 
-/** The name of a question. */
+/** The name of such a method. */
 export type Question = keyof Answers;
 
-/** Starts the broker of a worker. */
+/** Starts the broker of a child process. */
 export interface Start {
   readonly kind: 'start';
-  /** Number of the worker, from 1. */
+  /** The index of the child, from 1. */
   readonly index: number;
-  /** The configuration for all workers together. */
+  /** The configuration for all children together. */
   readonly config: Config;
   readonly level: LogLevel;
 }
 
-/** Messages from the primary process to a worker. */
+/** Messages from the primary process to a child. */
 export type ToWorker =
   | Start
   | {
@@ -46,7 +46,7 @@ export type ToWorker =
   | { readonly kind: 'logLevel'; readonly level: LogLevel }
   | { readonly kind: 'stop' };
 
-/** Sent by a worker when it is ready. */
+/** Sent by a child when it is ready. */
 export interface Ready {
   readonly kind: 'ready';
   readonly broker: string;
@@ -54,12 +54,12 @@ export interface Ready {
   readonly durability: string;
 }
 
-/** Messages from a worker to the primary process. */
+/** Messages from a child to the primary process. */
 export type FromWorker =
   | Ready
-  /** The worker can't go on, and ends. */
+  /** The child has failed, and is exiting. */
   | { readonly kind: 'failed'; readonly error: Fault }
-  /** A client has started or cancelled a drain at this worker; the others must follow. */
+  /** A client has started or cancelled a drain at this child; the others must follow. */
   | { readonly kind: 'drains'; readonly draining: boolean }
   | { readonly kind: 'answer'; readonly id: number; readonly value: unknown }
   | { readonly kind: 'refusal'; readonly id: number; readonly error: Fault };
@@ -72,12 +72,12 @@ export interface Fault {
   readonly retryAfterMs?: number | undefined;
 }
 
-/** Converts an error for another process. */
+/** Serializes an error for another process. */
 export function faultOf({ code, message, field, retryAfterMs }: HubError): Fault {
   return { code, message, field, retryAfterMs };
 }
 
-/** Converts an error from another process. */
+/** Deserializes an error from another process. */
 export function errorOf(fault: Fault): HubError {
   return new HubError(fault.code, fault.message, fault);
 }

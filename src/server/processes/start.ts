@@ -1,6 +1,6 @@
 import type { Config } from '../../config/schema.ts';
 import { accessWarnings } from '../../auth/warnings.ts';
-import type { HttpSubject } from '../../transport/http/server.ts';
+import type { OpsTarget } from '../../api/admin/ops-target.ts';
 import { createAuth } from '../auth.ts';
 import type { HttpPorts } from '../http.ts';
 import { openHttp, watchCertificates } from '../http.ts';
@@ -18,7 +18,7 @@ import { Supervisor } from './supervisor.ts';
 import { aggregateCapacity, aggregateDrain, aggregateHealth } from './aggregate.ts';
 import type { WorkerHealth } from './aggregate.ts';
 
-/** Several brokers that look like one from outside. */
+/** Several broker processes that look like one broker from outside. */
 export interface Workers {
   /** Their common id. */
   readonly id: string;
@@ -29,14 +29,14 @@ export interface Workers {
   stop(): Promise<void>;
 }
 
-/** The `worker` label for metrics of this process; workers count from 1. */
+/** The `worker` label for metrics of the primary process; children count from 1. */
 const PRIMARY = '0';
 
 /**
- * Starts the configured number of brokers, each in its own process, behind shared ports. This process serves HTTP for
- * all of them, and restarts those that end.
+ * Starts the configured number of brokers, each in a child process, behind shared ports. The primary process serves
+ * HTTP for all of them, and restarts those that exit.
  *
- * @throws HubError of the first worker that can't start.
+ * @throws HubError of the first child that can't start.
  */
 export async function startWorkers(
   config: Config,
@@ -114,7 +114,7 @@ interface Whole {
   readonly own: Exposition;
 }
 
-function subjectOf(supervisor: Supervisor, { id, since, version, workers, own }: Whole): HttpSubject {
+function subjectOf(supervisor: Supervisor, { id, since, version, workers, own }: Whole): OpsTarget {
   return {
     health: async () => {
       const said = await Promise.all(
@@ -135,7 +135,7 @@ function subjectOf(supervisor: Supervisor, { id, since, version, workers, own }:
     },
     capacity: async () => {
       const said = await supervisor.askAll('capacity');
-      if (said.length === 0) throw new HubError('unavailable', 'no worker serves now; try again');
+      if (said.length === 0) throw new HubError('unavailable', 'no worker is ready; try again');
       return aggregateCapacity(id, workers, said);
     },
     drain: {

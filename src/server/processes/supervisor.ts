@@ -7,16 +7,15 @@ import type { Logger, LogThreshold } from '../../std/logger.ts';
 import type { Answers, FromWorker, Question, Ready, ToWorker } from './messages.ts';
 import { errorOf } from './messages.ts';
 
-/** A worker's process. */
+/** A handle to a child process. */
 export interface WorkerProcess {
   readonly pid: number | undefined;
-  /** Does nothing if it has ended. */
+  /** Does nothing if the process has exited. */
   send(message: ToWorker): void;
-  /** Kills the process. */
   kill(): void;
 }
 
-/** Starts a process. `said` gets its messages; `ended` is told how it ended, as in `ended with code 1`. */
+/** Starts a process. `onMessage` gets its messages; `onExit` gets a description such as `exited with code 1`. */
 export type Spawn = (said: (message: FromWorker) => void, ended: (how: string) => void) => WorkerProcess;
 
 /** Options of a {@link Supervisor}. */
@@ -27,30 +26,30 @@ export interface SupervisorOptions {
   readonly random: Random;
   readonly logger: Logger;
   readonly threshold: LogThreshold;
-  /** Called when a worker that ended unexpectedly is being replaced. */
+  /** Called when a child that exited unexpectedly is being replaced. */
   readonly restarted: () => void;
 }
 
 /**
- * State of a worker:
+ * The state of a child:
  *
- * | state | its process | what comes next |
+ * | state | its process | next state |
  * |---|---|---|
  * | `starting` | runs, but does not serve yet | `ready` |
- * | `ready` | serves | `down` if it ends unexpectedly, `gone` if all stop or drain |
- * | `down` | has ended | `starting`, after a pause |
- * | `gone` | has ended, or was never started | `starting`, if a drain is cancelled |
+ * | `ready` | serves | `down` if it exits unexpectedly, `gone` if all stop or drain |
+ * | `down` | has exited | `starting`, after a back-off |
+ * | `gone` | has exited, or was never started | `starting`, if a drain is cancelled |
  */
 export type WorkerState = 'starting' | 'ready' | 'down' | 'gone';
 
-/** Back-off between the end of a worker and its restart. */
+/** Back-off between the exit of a child and its restart. */
 const RESTART = { initialMs: 200, maxMs: 30_000 } as const;
-/** Time in service after which the back-off starts over, in milliseconds. */
+/** Uptime after which the back-off is reset, in milliseconds. */
 const CALM_MS = 60_000;
-/** How long a worker may take to answer, in milliseconds: less than probes wait, but longer for changes. */
+/** The timeout of a request to a child, in milliseconds: below that of probes, but longer for changes. */
 const ANSWER_MS = 4000;
 const CHANGE_MS = 10_000;
-/** Time after the stop deadline before a worker is killed, in milliseconds. */
+/** Time after the stop deadline before a child is killed, in milliseconds. */
 const SPARE_MS = 5000;
 
 interface Pending {
@@ -65,16 +64,15 @@ interface Seat {
   process: WorkerProcess | undefined;
   failures: number;
   readyAt: number;
-  /** The reason that the worker gave before it ended. */
+  /** The error that the child reported before it exited. */
   fault: HubError | undefined;
   restart: Timer | undefined;
   readonly pending: Map<number, Pending>;
 }
 
 /**
- * Keeps workers running: restarts those that end, with a growing pause if that happens repeatedly, and forwards what
- * concerns all of them. During a drain, workers that end are not restarted, because they have nothing left to hand
- * over.
+ * Keeps the child processes running: restarts those that exit, with exponential back-off, and forwards requests to
+ * them. During a drain, children that exit are not restarted, because they have nothing left to hand over.
  */
 export class Supervisor {
   private readonly options: SupervisorOptions;
@@ -102,20 +100,20 @@ export class Supervisor {
     }));
   }
 
-  /** The state of each worker, by number. */
+  /** The state of each child, with its index. */
   get states(): readonly (readonly [index: number, state: WorkerState])[] {
     return this.seats.map(({ index, state }) => [index, state] as const);
   }
 
-  /** Whether the workers have been told to drain. */
+  /** Whether the children have been told to drain. */
   get draining(): boolean {
     return this.drains;
   }
 
   /**
-   * Starts all workers, and resolves when all of them serve.
+   * Starts all children, and resolves when all of them are ready.
    *
-   * @throws HubError of a worker that can't start, after all have ended: the cause usually concerns all of them.
+   * @throws HubError of a child that can't start, after all have exited: the cause usually affects all of them.
    */
   start(): Promise<readonly Ready[]> {
     this.phase = 'starting';
@@ -126,36 +124,35 @@ export class Supervisor {
   }
 
   /**
-   * Asks one worker.
+   * Calls a method on one child.
    *
-   * @throws HubError `unavailable` if it does not serve or does not answer in time; otherwise the error of the
-   *   worker.
+   * @throws HubError `unavailable` if the child is not ready or does not reply in time; otherwise the child's error.
    */
   ask<Q extends Question>(index: number, question: Q, rules?: PlacementRules): Promise<Answers[Q]> {
     const seat = this.seats[index - 1];
     if (seat?.state !== 'ready') {
-      return Promise.reject(new HubError('unavailable', `worker ${index} does not serve; try again`));
+      return Promise.reject(new HubError('unavailable', `worker ${index} is not ready; try again`));
     }
     const id = ++this.asked;
     const ms = question === 'place' ? CHANGE_MS : ANSWER_MS;
     return new Promise((resolve, reject) => {
       const timer = this.options.clock.after(ms, () => {
         seat.pending.delete(id);
-        reject(new HubError('unavailable', `worker ${index} has not answered within ${ms / 1000} s`));
+        reject(new HubError('unavailable', `worker ${index} has not responded within ${ms / 1000} s`));
       });
       seat.pending.set(id, { resolve, reject, timer });
       seat.process?.send({ kind: 'ask', id, question, rules });
     });
   }
 
-  /** Asks all workers that serve, and fails if one of them does. */
+  /** Calls a method on all ready children, and fails if one of the calls fails. */
   askAll<Q extends Question>(question: Q): Promise<(readonly [index: number, answer: Answers[Q]])[]> {
     return Promise.all(
       this.serving().map(async ({ index }) => [index, await this.ask(index, question)] as const),
     );
   }
 
-  /** Asks all workers that serve, and leaves out those that don't answer. */
+  /** Calls a method on all ready children, and leaves out the calls that fail. */
   async askThose<Q extends Question>(question: Q): Promise<(readonly [index: number, answer: Answers[Q]])[]> {
     const said = await Promise.allSettled(
       this.serving().map(async ({ index }) => [index, await this.ask(index, question)] as const),
@@ -163,14 +160,14 @@ export class Supervisor {
     return said.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
   }
 
-  /** The number of a worker that serves. @throws HubError `unavailable` if there is none. */
+  /** The index of a ready child. @throws HubError `unavailable` if there is none. */
   any(): number {
     const seat = this.serving()[0];
-    if (seat === undefined) throw new HubError('unavailable', 'no worker serves now; try again');
+    if (seat === undefined) throw new HubError('unavailable', 'no worker is ready; try again');
     return seat.index;
   }
 
-  /** Starts or cancels the drain of all workers. Resolves when those that serve have been told. */
+  /** Starts or cancels the drain of all children. Resolves when the ready ones have confirmed it. */
   async drain(draining: boolean): Promise<void> {
     this.drains = draining;
     for (const seat of this.seats) {
@@ -184,12 +181,12 @@ export class Supervisor {
     await this.askAll(draining ? 'drain' : 'undrain');
   }
 
-  /** Sets the log level of all workers. */
+  /** Sets the log level of all children. */
   setLevel(level: LogThreshold['level']): void {
     for (const { process } of this.seats) process?.send({ kind: 'logLevel', level });
   }
 
-  /** Stops all workers gracefully, and kills those that take too long. Resolves when all have ended. */
+  /** Stops all children gracefully, and kills those that take too long. Resolves when all have exited. */
   stop(): Promise<void> {
     this.stopping ??= this.end();
     return this.stopping;
@@ -200,7 +197,7 @@ export class Supervisor {
     const late = this.options.clock.after(this.options.config.stop.deadlineMs + SPARE_MS, () => {
       for (const { index, process } of this.seats) {
         if (process === undefined) continue;
-        this.options.logger.error({ worker: index }, 'a worker does not stop; it is ended');
+        this.options.logger.error({ worker: index }, 'a worker did not stop in time; killing it');
         process.kill();
       }
     });
@@ -242,7 +239,10 @@ export class Supervisor {
         return;
       case 'drains':
         this.drain(message.draining).catch((error: unknown) => {
-          this.options.logger.warn({ error: toHubError(error).message }, 'not all workers heard of a drain');
+          this.options.logger.warn(
+            { error: toHubError(error).message },
+            'not all workers confirmed the drain',
+          );
         });
         return;
       case 'answer':
@@ -263,7 +263,7 @@ export class Supervisor {
   private becomes(seat: Seat, ready: Ready): void {
     seat.state = 'ready';
     seat.readyAt = this.options.clock.now();
-    // The drain began while this worker was starting.
+    // The drain began while this child was starting.
     if (this.drains) this.ask(seat.index, 'drain').catch(() => {});
     if (this.phase !== 'starting') return;
     this.ready.push(ready);
@@ -279,7 +279,7 @@ export class Supervisor {
     seat.process = undefined;
     seat.state = 'gone';
     for (const id of [...seat.pending.keys()]) {
-      const gone = new HubError('unavailable', `worker ${index} has ended; try again`);
+      const gone = new HubError('unavailable', `worker ${index} has exited; try again`);
       this.settle(seat, id, ({ reject }) => reject(gone));
     }
     const about = { worker: index, pid: process?.pid, ...(fault ? { error: fault.message } : {}) };
@@ -288,17 +288,17 @@ export class Supervisor {
         return this.checkStopped();
       case 'new':
       case 'starting':
-        return this.refuse(fault ?? new HubError('internal', `worker ${index} ${how} before it served`));
+        return this.refuse(fault ?? new HubError('internal', `worker ${index} ${how} before it was ready`));
       case 'running':
         break;
     }
     if (this.drains) {
-      logger.warn(about, `a worker ${how} while it drained; it stays away`);
+      logger.warn(about, `a worker ${how} while draining; it is not restarted`);
       return;
     }
     seat.failures = calm ? 1 : seat.failures + 1;
     const ms = Math.round(backoff(seat.failures, RESTART, random.float()));
-    logger.error({ ...about, againMs: ms }, `a worker ${how}; it is started again`);
+    logger.error({ ...about, againMs: ms }, `a worker ${how}; restarting it`);
     restarted();
     seat.state = 'down';
     seat.restart = clock.after(ms, () => this.launch(seat));

@@ -1,8 +1,73 @@
 import type { DescService } from '@bufbuild/protobuf';
-import type { Handler } from './call.ts';
+import { statusOf } from '../../obs/internal-errors.ts';
+import type { Done } from '../../std/done.ts';
 import type { RequestOf, ResponseOf } from '../../wire/native/service.ts';
+import { received } from '../../wire/native/service.ts';
+import type { CallInfo } from '../call-info.ts';
+import { addressOfPeer, isProxied } from '../local-caller.ts';
+import type { Handler, ServerCall } from './call.ts';
 
-/** The handlers of a service. The methods in `Raw` get and return bytes. */
+/** The handlers of a service. The methods in `Raw` receive and return serialized messages. */
 export type Implementation<Service extends DescService, Raw extends keyof Service['method'] = never> = {
   [Name in keyof Service['method']]: Handler<RequestOf<Service, Name, Raw>, ResponseOf<Service, Name, Raw>>;
 };
+
+/** Turns the credentials of a call into a client for the caller. */
+interface Authenticating<Client> {
+  authenticate(call: CallInfo, done: Done<Client>): void;
+}
+
+/** Creates a unary handler for authenticated callers. An error from `handle` becomes the status of the call. */
+export function unary<Client, Request, Response>(
+  api: Authenticating<Client>,
+  handle: (client: Client, request: Request, call: ServerCall<Request, Response>) => Promise<Response>,
+): Handler<Request, Response> {
+  return (call, respond) => {
+    const fail = (error: unknown): void => respond(statusOf(error));
+    api.authenticate(callInfo(call), (refusal, client) => {
+      if (refusal) return fail(refusal);
+      try {
+        handle(client, received(call.request), call).then((response) => respond(null, response), fail);
+      } catch (error) {
+        fail(error);
+      }
+    });
+  };
+}
+
+/** Creates a streaming handler for authenticated callers. An error from `handle` becomes the status of the call. */
+export function streaming<Client, Request, Response>(
+  api: Authenticating<Client>,
+  handle: (client: Client, call: ServerCall<Request, Response>) => void,
+): Handler<Request, Response> {
+  return (call) => {
+    // Messages that arrive while a token is verified must wait for the handler.
+    call.pause();
+    api.authenticate(callInfo(call), (refusal, client) => {
+      if (refusal) return call.fail(statusOf(refusal));
+      if (call.cancelled) return;
+      try {
+        handle(client, call);
+        call.resume();
+      } catch (error) {
+        call.fail(statusOf(error));
+      }
+    });
+  };
+}
+
+function callInfo<Request, Response>(call: ServerCall<Request, Response>): CallInfo {
+  const { metadata } = call;
+  const [authorization] = metadata.get('authorization');
+  const [namespace] = metadata.get('agenthub-namespace');
+  const peer = call.getPeer();
+  return {
+    authorization: typeof authorization === 'string' ? authorization : undefined,
+    // The clients of a proxy on this machine must not be trusted like local clients.
+    address: isProxied((name) => metadata.get(name).length > 0) ? undefined : addressOfPeer(peer),
+    certificate: () => call.getAuthContext().sslPeerCertificate,
+    peer,
+    action: call.getPath(),
+    namespace: typeof namespace === 'string' && namespace !== '' ? namespace : undefined,
+  };
+}

@@ -4,23 +4,21 @@ import { reflect } from '@bufbuild/protobuf/reflect';
 import type { ReflectMessage } from '@bufbuild/protobuf/reflect';
 import { bareName, DEFAULT_NAMESPACE, isIn, NAMESPACE_MARK, qualified } from '../../core/namespace.ts';
 import { checkAgentId } from '../../core/mailbox-name.ts';
-import { HubError } from '../../std/errors.ts';
+import { HubError, toHubError } from '../../std/errors.ts';
 import { asBuffer, ByteWriter, textOf } from '../codec/bytes.ts';
 import { checkAddress, CheckedText } from './task-scan.ts';
 import { file_agenthub_v1_admin } from '../gen/agenthub/v1/admin_pb.ts';
 import { file_agenthub_v1_broker } from '../gen/agenthub/v1/broker_pb.ts';
 import { file_agenthub_v1_session } from '../gen/agenthub/v1/session_pb.ts';
 import { file_agenthub_v1_task } from '../gen/agenthub/v1/task_pb.ts';
-import { file_eventbus_eventbus } from '../gen/eventbus/eventbus_pb.ts';
 import { Scanner } from '../codec/scanner.ts';
 import { TextCache } from '../codec/text-cache.ts';
 
 /**
- * Which text fields of messages contain names that differ inside the cluster. A `name` is an agent or a mailbox;
- * `words` are texts in which the broker may have mentioned such names. All other texts stay the same. So do messages
- * that the event bus passes on: the contents of a `TaskMessage` never change.
+ * The string fields that contain qualified names inside the cluster. A `name` is an agent or a mailbox; `words` is a
+ * message in which the broker may mention such names.
  */
-const TEXTS: Readonly<Record<string, Readonly<Record<string, 'name' | 'words'>>>> = {
+export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'name' | 'words'>>>> = {
   'agenthub.v1.MailboxView': { mailbox: 'name' },
   'agenthub.v1.AgentView': { agent: 'name', mailbox: 'name' },
   'agenthub.v1.ReplayDeadLettersRequest': { mailbox: 'name' },
@@ -41,25 +39,35 @@ const TEXTS: Readonly<Record<string, Readonly<Record<string, 'name' | 'words'>>>
   'agenthub.v1.Task': { to: 'name', requester: 'name' },
   'agenthub.v1.Result': { to: 'name', requester: 'name', executor: 'name', error: 'words' },
   'agenthub.v1.Progress': { to: 'name', requester: 'name', executor: 'name' },
-  'eventbus.SubscribeToTasksRequest': { agent_id: 'name' },
-  'eventbus.SubscribeToTaskResultsRequest': { requester_agent_id: 'name' },
 };
+
+/**
+ * The message types that have no such field. A type that is in neither list is refused, so that a new message can't
+ * bypass the mapping.
+ */
+const WITHOUT_NAMES: ReadonlySet<string> = new Set(
+  `AgentRange AssignedId Attached BrokerView CancelAnswer CancelTaskResponse ClientFrame Completed Delivery
+  DescribeClusterRequest DescribeClusterResponse Detach DrainRequest DrainResponse Extend Failed
+  GetPlacementRequest GetPlacementResponse GetTaskResponse GoAway Heartbeat Hello ImportTasksRequest
+  ImportTasksResponse ImportedTask InFlight Latency Limits ListAgentsRequest ListAgentsResponse
+  ListMailboxesRequest ListMailboxesResponse ListShardsRequest ListShardsResponse ListTasksResponse
+  LocateResponse MoveShardRequest MoveShardResponse Placement PlacementRule Pool ProgressUpdate Publish
+  PublishAck PublishRequest PublishResponse PurgeMailboxResponse Recipients Released Repeat
+  ReplayDeadLettersResponse ServerFrame SetPlacementRequest SetPlacementResponse Settle SettleAck Settlement
+  ShardView StatsRequest StatsResponse UnpinShardRequest UnpinShardResponse WatchTasksResponse Welcome Window`.split(
+    /\s+/,
+  ),
+);
 
 const FILES = [
   file_agenthub_v1_admin,
   file_agenthub_v1_broker,
   file_agenthub_v1_session,
   file_agenthub_v1_task,
-  file_eventbus_eventbus,
 ];
 const SCHEMAS = new Map<string, DescMessage>(
   FILES.flatMap(({ messages }) => messages.map((schema) => [schema.typeName, schema])),
 );
-
-/** The kind of a text field, if it may change. Tests use this to make sure that no field is forgotten. */
-export function kindOfText(message: string, field: string): 'name' | 'words' | undefined {
-  return TEXTS[message]?.[field];
-}
 
 /** The field numbers of names in serialized messages. */
 const TASK_NAMES: ReadonlySet<number> = new Set([2, 4]);
@@ -70,10 +78,10 @@ const REQUESTER = 4;
 const ERROR = 9;
 
 /**
- * The only place where the names in a namespace are translated to those inside the cluster, and back.
+ * The only place where names are qualified with their namespace, and unqualified again.
  *
- * Incoming names must not include a namespace, so nobody can address anyone in another one. Outgoing names never
- * include one. Names in the default namespace stay the same.
+ * Incoming names must be unqualified, so no caller can address another namespace. Outgoing names are always
+ * unqualified. Names in the default namespace don't change.
  */
 export class NamespaceMapper {
   private static readonly plain = new NamespaceMapper(DEFAULT_NAMESPACE);
@@ -92,7 +100,7 @@ export class NamespaceMapper {
     this.mark = namespace + NAMESPACE_MARK;
   }
 
-  /** The translator for that namespace. */
+  /** The mapper for a namespace. */
   static of(namespace: string): NamespaceMapper {
     return namespace === DEFAULT_NAMESPACE ? NamespaceMapper.plain : new NamespaceMapper(namespace);
   }
@@ -102,7 +110,7 @@ export class NamespaceMapper {
   }
 
   /**
-   * The name inside the cluster.
+   * Adds the namespace to a name.
    *
    * @throws HubError `invalid`, naming `field`, if `name` already includes a namespace.
    */
@@ -113,48 +121,60 @@ export class NamespaceMapper {
     return name === '' ? name : qualified(this.namespace, name);
   }
 
-  /** The name as it is in this namespace. */
+  /** Removes this namespace from a name. */
   unqualify(name: string): string {
     return !this.isDefault && isIn(this.namespace, name) ? bareName(name) : name;
   }
 
-  /** A text written by the broker, with names as they are in this namespace. */
+  /** Removes this namespace from all names in a message of the broker. */
   words(text: string): string {
     return this.isDefault ? text : text.replaceAll(this.mark, '');
   }
 
-  /** The error with its message as it should read in this namespace. */
-  error(error: HubError): HubError {
+  /** Converts `thrown` to a HubError whose message has no qualified names. */
+  error(thrown: unknown): HubError {
+    const error = toHubError(thrown);
     if (this.isDefault || !error.message.includes(this.mark)) return error;
     return new HubError(error.code, this.words(error.message), error);
   }
 
-  /** Translates the names in a request or a frame in place. @throws HubError like {@link qualify}. */
-  entering<T>(message: T): T {
-    if (isMessage(message)) change(message, 'name', (name, field) => this.qualify(name, field));
+  /** Calls `handle` with a qualified request, and unqualifies its response or error. */
+  async call<Request extends Message, Response extends Message>(
+    request: Request,
+    handle: (qualified: Request) => Response | Promise<Response>,
+  ): Promise<Response> {
+    try {
+      return this.leaving(await handle(this.entering(request)));
+    } catch (error) {
+      throw this.error(error);
+    }
+  }
+
+  /**
+   * Qualifies the names in a request or a frame, in place.
+   *
+   * @throws HubError like {@link qualify}, or `internal` for an unknown message type.
+   */
+  entering<T extends Message>(message: T): T {
+    change(message, 'name', (name, field) => this.qualify(name, field));
     return message;
   }
 
   /**
-   * Translates the names in an answer or a frame to those in this namespace. The result is a copy, except in the
-   * default namespace.
+   * Unqualifies the names in a response or a frame. Returns a copy, except in the default namespace.
    *
-   * @throws HubError `internal` if the message would reveal a name from another namespace.
+   * @throws HubError `internal` for an unknown message type, or if the message has a name of another namespace.
    */
-  leaving<T>(message: T): T {
-    if (!isMessage(message)) return message;
-    const schema = SCHEMAS.get(message.$typeName);
-    if (!schema) return message;
+  leaving<T extends Message>(message: T): T {
     // Copied, because parts of the message may be stored elsewhere.
-    const said = this.isDefault ? message : clone(schema, message);
-    change(said, 'name', (name) => this.own(this.unqualify(name)));
-    if (!this.isDefault) change(said, 'words', (text) => this.words(text));
-    return said as T;
+    const copy = this.isDefault ? message : (clone(schemaOf(message), message) as T);
+    change(copy, 'name', (name) => this.own(this.unqualify(name)));
+    if (!this.isDefault) change(copy, 'words', (text) => this.words(text));
+    return copy;
   }
 
   /**
-   * Writes the serialized `agenthub.v1.Task` in `bytes[start, end)` with its names translated to those inside the
-   * cluster.
+   * Writes the serialized `agenthub.v1.Task` in `bytes[start, end)` with qualified names.
    *
    * @throws HubError `invalid`, naming the field, if a name is invalid or the message is malformed.
    */
@@ -182,8 +202,8 @@ export class NamespaceMapper {
   }
 
   /**
-   * Returns the serialized `Task` or `Result` in `bytes[start, end)` with names as they are in this namespace. The
-   * bytes are valid until the next call, for whichever namespace that is.
+   * Returns the serialized `Task` or `Result` in `bytes[start, end)` with unqualified names. The bytes are valid until
+   * the next call on any mapper.
    */
   leaveBody(bytes: Uint8Array, start: number, end: number, isResult: boolean): Buffer {
     const { scanner, writer, known } = NamespaceMapper;
@@ -207,7 +227,7 @@ export class NamespaceMapper {
 
   private own(name: string): string {
     if (!name.includes(NAMESPACE_MARK)) return name;
-    throw new HubError('internal', 'the answer would have told of another namespace; please report this');
+    throw new HubError('internal', 'the response contains a name of another namespace; please report this');
   }
 }
 
@@ -216,18 +236,23 @@ function field(writer: ByteWriter, number: number, text: string): void {
   writer.string(text);
 }
 
-function isMessage(value: unknown): value is Message {
-  return typeof value === 'object' && value !== null && '$typeName' in value;
+function schemaOf({ $typeName }: Message): DescMessage {
+  const schema = SCHEMAS.get($typeName);
+  if (!schema) throw unknownType($typeName);
+  return schema;
 }
 
-/** Changes all texts of that kind in a message and its nested messages. */
+function unknownType(typeName: string): HubError {
+  return new HubError('internal', `the namespace mapping does not know the message type ${typeName}`);
+}
+
+/** Transforms all fields of one kind in a message and its nested messages. */
 function change(
   message: Message,
   kind: 'name' | 'words',
   changed: (text: string, field: string) => string,
 ): void {
-  const schema = SCHEMAS.get(message.$typeName);
-  if (schema) changeIn(reflect(schema, message), kind, changed);
+  changeIn(reflect(schemaOf(message), message), kind, changed);
 }
 
 function changeIn(
@@ -235,7 +260,9 @@ function changeIn(
   kind: 'name' | 'words',
   changed: (text: string, field: string) => string,
 ): void {
-  const texts = TEXTS[message.desc.typeName];
+  const { typeName, name } = message.desc;
+  const texts = MAPPED_FIELDS[typeName];
+  if (!texts && !WITHOUT_NAMES.has(name)) throw unknownType(typeName);
   for (const one of message.fields) {
     if (one.fieldKind === 'message') {
       if (message.isSet(one)) changeIn(message.get(one), kind, changed);

@@ -2,8 +2,8 @@ import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import { Page } from '../../../src/api/page.ts';
 
-describe('a list in pages', () => {
-  test('is complete, in order and without repeats, whatever order its things come in', () => {
+describe('pagination', () => {
+  test('the pages list every item once and in order, whatever the order of the input', () => {
     const keys = fc.uniqueArray(fc.string({ minLength: 1, unit: 'grapheme-ascii' }), { maxLength: 300 });
     fc.assert(
       fc.property(keys, fc.integer({ min: 1, max: 40 }), (all, pageSize) => {
@@ -22,7 +22,7 @@ describe('a list in pages', () => {
     );
   });
 
-  test('goes on behind what is gone meanwhile', () => {
+  test('the next page continues after a key that was removed', () => {
     const first = new Page<string>({ pageSize: 2, pageToken: '' });
     for (const key of ['a', 'b', 'c', 'd']) first.offer(key, () => key);
     const { nextPageToken: pageToken } = first.finish();
@@ -35,7 +35,7 @@ describe('a list in pages', () => {
     [{ pageSize: 1001, pageToken: '' }, 'page_size'],
     [{ pageSize: 1, pageToken: 'no token!' }, 'page_token'],
     [{ pageSize: 1, pageToken: '_w' }, 'page_token'],
-  ])('is refused for %o', (request, field) => {
+  ])('the page request %o is refused', (request, field) => {
     expect(() => new Page(request)).toThrow(expect.objectContaining({ code: 'invalid', field }));
   });
 });

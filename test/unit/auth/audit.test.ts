@@ -23,7 +23,7 @@ function audit() {
   return { lines, clock, metrics, logger, audit: new Audit(logger, metrics, clock, 'policy.yaml') };
 }
 
-test('an act is written with who did what to what, and how it ended', async () => {
+test('an action is logged with its caller, target and outcome', async () => {
   const { lines, metrics, audit: log } = audit();
   await log.during(ACTOR, 'purgeMailbox', 'dead:planner', () => 3);
   const failing = log.during(ACTOR, 'moveShard', '9', () => {
@@ -44,7 +44,7 @@ test('an act is written with who did what to what, and how it ended', async () =
   expect(metrics.audited.of('moveShard').value).toBe(1);
 });
 
-test('many refusals are counted, and a few of each second written, with how many were not', () => {
+test('all denials are counted, but only a few per second are logged, with the number suppressed', () => {
   const { lines, clock, metrics, audit: log } = audit();
   const refusal = new HubError('permission', 'it may not');
   for (let i = 0; i < 1000; i++) log.refused(ACTOR, 'GET /drain', refusal);
@@ -56,7 +56,7 @@ test('many refusals are counted, and a few of each second written, with how many
   expect(lines.at(-1)).toMatchObject({ ...ACTOR, result: 'permission', notWritten: 1000 - written });
 });
 
-test('a refusal for want of a right says where the rules are', () => {
+test('a permission error is logged with the path of the policy', () => {
   const { lines, audit: log } = audit();
   log.refused(ACTOR, 'Connect', new HubError('permission', 'no rule allows it; rules that name it: 3'));
   log.refused(ACTOR, 'Connect', new HubError('unauthenticated', 'the token is not known'));
@@ -64,7 +64,7 @@ test('a refusal for want of a right says where the rules are', () => {
   expect(lines[1]).not.toHaveProperty('policy');
 });
 
-test('nobody hides what others try behind refusals of his own', () => {
+test("one caller's denials do not suppress those of another", () => {
   const { lines, audit: log } = audit();
   const refusal = new HubError('permission', 'it may not');
   for (let i = 0; i < 1000; i++) log.refused(ACTOR, 'GET /drain', refusal);
@@ -77,27 +77,24 @@ test('nobody hides what others try behind refusals of his own', () => {
   expect(lines.length - before).toBeLessThan(100);
 });
 
-test('a refusal says in which namespace, where others have the same name', () => {
+test('a denial names the namespace, because principals in different namespaces can share a name', () => {
   const { lines, logger } = audit();
   const token = 'token-of-the-operator';
   const shown = { authorization: `Bearer ${token}`, address: undefined, certificate: () => undefined };
   const enter = (action: string, namespace?: string): void =>
-    doorOf({ adminTokens: [token] }, undefined, logger).enterWith(
-      shown,
-      'here',
-      action,
+    doorOf({ adminTokens: [token] }, undefined, logger).authenticate(
+      { ...shown, peer: 'here', action, namespace },
       (_error, admission) => {
         expect(() => admission?.require({ verb: 'be', resource: 'acme\u001fplanner' }, '')).toThrow(
           /namespace/,
         );
       },
-      namespace,
     );
   enter('x', 'globex');
   expect(lines).toMatchObject([{ action: 'x', namespace: 'globex', result: 'permission' }]);
 });
 
-test('what is refused for other reasons is nothing to write down', () => {
+test('errors other than authentication and authorization failures are not audited', () => {
   const { lines, metrics, audit: log } = audit();
   log.refused(ACTOR, 'x', new HubError('invalid', 'no'));
   expect(lines).toEqual([]);

@@ -1,8 +1,8 @@
 import { describe, expect, test } from '@jest/globals';
-import { addressOfPeer, guardListen } from '../../../src/auth/authenticator.ts';
+import { guardListen } from '../../../src/auth/authenticator.ts';
 import type { Credentials } from '../../../src/auth/authenticator.ts';
 import type { Caller } from '../../../src/auth/access-control.ts';
-import { isLocalPeer } from '../../../src/transport/local-caller.ts';
+import { addressOfPeer, isLocalPeer } from '../../../src/transport/local-caller.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { hashedToken, holderOf, readTokens } from '../../../src/auth/tokens.ts';
 import type { LockSettings } from '../../support/ingress-fixture.ts';
@@ -31,61 +31,70 @@ function outcome(run: () => unknown): unknown {
   }
 }
 
-describe('who is let in as what', () => {
+describe('authentication', () => {
   const admin = (source: string) => ({ role: 'admin', source });
   const agent = (source: string) => ({ role: 'agent', source });
   const nobody = 'unauthenticated';
 
   test.each<[string, LockSettings, string | undefined, string | undefined, unknown]>([
-    ['nothing configured, here', OPEN, undefined, HERE, admin('loopback')],
-    ['nothing configured, away', OPEN, undefined, AWAY, nobody],
+    ['nothing configured, local', OPEN, undefined, HERE, admin('loopback')],
+    ['nothing configured, remote', OPEN, undefined, AWAY, nobody],
     ['nothing configured, unknown address', OPEN, undefined, undefined, nobody],
-    ['nothing configured, a needless token, here', OPEN, `Bearer ${AGENT}`, HERE, admin('loopback')],
-    ['agent tokens, here, none shown', AGENTS, undefined, HERE, admin('loopback')],
-    ['agent tokens, through a sidecar, none shown', AGENTS, undefined, SIDECAR, nobody],
+    ['nothing configured, an unneeded token, local', OPEN, `Bearer ${AGENT}`, HERE, admin('loopback')],
+    ['agent tokens, local, no token', AGENTS, undefined, HERE, admin('loopback')],
+    ['agent tokens, through a sidecar, no token', AGENTS, undefined, SIDECAR, nobody],
     ['insecure, through a sidecar', INSECURE, undefined, SIDECAR, agent('anonymous')],
-    ['agent tokens, away, none shown', AGENTS, undefined, AWAY, nobody],
-    ['agent tokens, away, a right one', AGENTS, `Bearer ${AGENT}`, AWAY, agent('token')],
-    ['agent tokens, here, a wrong one', AGENTS, 'Bearer wrong', HERE, nobody],
-    ['admin tokens, here, none shown', ADMINS, undefined, HERE, agent('loopback')],
-    ['admin tokens, away, none shown', ADMINS, undefined, AWAY, nobody],
-    ['admin tokens, away, a right one', ADMINS, `Bearer ${ADMIN}`, AWAY, admin('token')],
-    ['both, here, none shown', BOTH, undefined, HERE, nobody],
-    ['both, away, of an agent', BOTH, `Bearer ${AGENT}`, AWAY, agent('token')],
-    ['both, away, of an admin', BOTH, `Bearer ${ADMIN}`, AWAY, admin('token')],
-    ['both, away, almost right', BOTH, `Bearer ${ADMIN}x`, AWAY, nobody],
+    ['agent tokens, remote, no token', AGENTS, undefined, AWAY, nobody],
+    ['agent tokens, remote, a valid token', AGENTS, `Bearer ${AGENT}`, AWAY, agent('token')],
+    ['agent tokens, local, a wrong token', AGENTS, 'Bearer wrong', HERE, nobody],
+    ['admin tokens, local, no token', ADMINS, undefined, HERE, agent('loopback')],
+    ['admin tokens, remote, no token', ADMINS, undefined, AWAY, nobody],
+    ['admin tokens, remote, a valid token', ADMINS, `Bearer ${ADMIN}`, AWAY, admin('token')],
+    ['both, local, no token', BOTH, undefined, HERE, nobody],
+    ['both, remote, an agent token', BOTH, `Bearer ${AGENT}`, AWAY, agent('token')],
+    ['both, remote, an admin token', BOTH, `Bearer ${ADMIN}`, AWAY, admin('token')],
+    ['both, remote, an almost valid token', BOTH, `Bearer ${ADMIN}x`, AWAY, nobody],
     ['both, no known scheme', BOTH, `Basic ${ADMIN}`, AWAY, nobody],
     ['both, no scheme', BOTH, ADMIN, AWAY, nobody],
     ['both, an empty header', BOTH, '', HERE, nobody],
     ['both, the scheme in another case', BOTH, `bearer ${AGENT}`, AWAY, agent('token')],
     ['both, a huge token', BOTH, `Bearer ${'x'.repeat(1_000_000)}`, AWAY, nobody],
-    ['insecure, away', INSECURE, undefined, AWAY, agent('anonymous')],
-    ['insecure, here', INSECURE, undefined, HERE, admin('loopback')],
-    ['insecure with agent tokens, away', { ...BOTH, insecure: true }, undefined, AWAY, nobody],
-    ['insecure with admin tokens, away', { ...ADMINS, insecure: true }, undefined, AWAY, agent('anonymous')],
-  ])('%s', (_, options, authorization, address, expected) => {
-    expect(enter(options, { authorization, address, certificate })).toEqual(expected);
-  });
+    ['insecure, remote', INSECURE, undefined, AWAY, agent('anonymous')],
+    ['insecure, local', INSECURE, undefined, HERE, admin('loopback')],
+    ['insecure with agent tokens, remote', { ...BOTH, insecure: true }, undefined, AWAY, nobody],
+    [
+      'insecure with admin tokens, remote',
+      { ...ADMINS, insecure: true },
+      undefined,
+      AWAY,
+      agent('anonymous'),
+    ],
+  ])(
+    'the caller gets the documented role or is rejected: %s',
+    (_, options, authorization, address, expected) => {
+      expect(enter(options, { authorization, address, certificate })).toEqual(expected);
+    },
+  );
 
   test.each<[string, LockSettings, string | undefined, string, string | undefined]>([
     ['an agent with a token', BOTH, `Bearer ${AGENT}`, AWAY, 'permission'],
     ['an agent on this machine', ADMINS, undefined, HERE, 'permission'],
-    ['anybody', INSECURE, undefined, AWAY, 'permission'],
-    ['a stranger', BOTH, undefined, AWAY, 'unauthenticated'],
+    ['an anonymous caller', INSECURE, undefined, AWAY, 'permission'],
+    ['an unauthenticated caller', BOTH, undefined, AWAY, 'unauthenticated'],
     ['an administrator', BOTH, `Bearer ${ADMIN}`, AWAY, undefined],
-    ['this machine', OPEN, undefined, HERE, undefined],
-  ])(
-    'what only administrators may do is refused or granted to %s',
-    (_, options, authorization, address, expected) => {
-      let outcome: string | undefined = 'nothing';
-      doorOf(options).enterWith({ authorization, address, certificate }, '', 'drain', (error, admission) => {
+    ['a local caller', OPEN, undefined, HERE, undefined],
+  ])('an administrative action is decided by role for %s', (_, options, authorization, address, expected) => {
+    let outcome: string | undefined = 'nothing';
+    doorOf(options).authenticate(
+      { authorization, address, certificate, peer: '', action: 'drain' },
+      (error, admission) => {
         outcome = error ? error.code : refusalOf(admission, 'drain');
-      });
-      expect(outcome).toBe(expected);
-    },
-  );
+      },
+    );
+    expect(outcome).toBe(expected);
+  });
 
-  test('tokens in several files count together, and each has its name and groups', () => {
+  test('a tokens file gives each token or hash its name and groups', () => {
     const file = `# of the team\n${AGENT} planner planners\n\n${hashedToken(ADMIN)} ops\n`;
     const tokens = readTokens(file, 'agent', 'the file');
     expect(holderOf(tokens, AGENT)).toMatchObject({ name: 'token:planner', groups: ['planners'] });
@@ -94,12 +103,12 @@ describe('who is let in as what', () => {
     expect(JSON.stringify([...tokens])).not.toContain(AGENT);
   });
 
-  test('a file with something else in it is refused by line, and what stands there is not repeated', () => {
+  test('an invalid tokens file is rejected with the line number, but without the content of the line', () => {
     expect(() => readTokens(`${AGENT} a\nshort b\n`, 'agent', 'the file')).toThrow(/^the file, line 2: /);
     expect(() => readTokens('sha256:abc a', 'agent', 'the file')).not.toThrow(/abc/);
   });
 
-  test('no token can be read from the lock or from its errors', () => {
+  test('neither the authenticator nor its errors reveal a token', () => {
     const lock = lockOf(BOTH);
     expect(JSON.stringify(lock)).not.toContain('token');
     let said = '';
@@ -112,10 +121,10 @@ describe('who is let in as what', () => {
   });
 });
 
-test('where certificates count, a stranger is told of them, who may have shown one that has expired', () => {
+test('with client certificates enabled, the error mentions them, because the caller may have an expired one', () => {
   const shown = { authorization: undefined, address: AWAY, certificate };
   lockOf({ ...BOTH, certificates: 'cn' }).authenticate(shown, (...[error]) => {
-    expect(error?.message).toContain('a client certificate that is valid');
+    expect(error?.message).toContain('a valid client certificate');
   });
   expect.assertions(1);
 });
@@ -134,7 +143,7 @@ function refusalOf({ permissions: rights }: Caller, verb: string): string | unde
 
 describe('listening', () => {
   test.each(['127.0.0.1', '127.9.9.9', '::1', 'localhost', '::ffff:127.0.0.1'])(
-    'on %s needs no token',
+    'listening on %s needs no credentials',
     (host) => {
       expect(outcome(() => guardListen(host, 'grpc.host', true))).toBeUndefined();
     },
@@ -149,7 +158,7 @@ describe('listening', () => {
     'localhost.example',
     '127.0.0.1.example',
     '::ffff:8.8.8.8',
-  ])('on %j is refused without a token, and the three ways out are told', (host) => {
+  ])('listening on %j without credentials is refused, and the error names three remedies', (host) => {
     expect.assertions(6);
     try {
       guardListen(host, 'grpc.host', true);
@@ -163,7 +172,7 @@ describe('listening', () => {
     }
   });
 
-  test('anywhere is fine if something is asked of callers', () => {
+  test('any address is allowed if callers must authenticate', () => {
     expect(outcome(() => guardListen('0.0.0.0', 'grpc.host', false))).toBeUndefined();
   });
 });

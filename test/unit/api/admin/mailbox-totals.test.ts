@@ -4,7 +4,7 @@ import { SimBrokers } from '../../../support/sim-brokers.ts';
 
 const SHARDS = 4;
 
-/** A broker with a busy worker, an idle one, a listener, and a mailbox that nobody serves. */
+/** A broker with a busy worker, an idle worker, a listener, and a mailbox without attachments. */
 function scene() {
   const world = new SimBrokers(SHARDS);
   const [edge] = world.start('a');
@@ -25,7 +25,7 @@ function scene() {
   return { owners: edge!.broker.owners, pace: { now: () => world.clock.now(), soon }, turns: () => turns };
 }
 
-test('tasks are counted by what they wait for', async () => {
+test('queued tasks are counted by the reason why they wait', async () => {
   const { owners, pace } = scene();
   expect(await census(owners, pace)).toMatchObject({
     queued: 4,
@@ -43,7 +43,7 @@ test('attachments are counted with the credit of the workers', async () => {
   expect(await attached(owners, pace)).toEqual({ workers: 2, listeners: 1, usedCredit: 1, freeCredit: 5 });
 });
 
-test('each count lets the broker go on between its shards', async () => {
+test('counting yields to the event loop between shards', async () => {
   const { owners, pace, turns } = scene();
   await Promise.all([census(owners, pace), attached(owners, pace), oldestHeld(owners, pace, String)]);
   expect(turns()).toBe(3 * SHARDS);

@@ -3,7 +3,7 @@ import type { StatusOptions } from '../../../../src/api/admin/status.ts';
 import { BrokerStatus } from '../../../../src/api/admin/status.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
-test('clients are told once that their broker drains, however often it is told to', () => {
+test('repeated drain requests notify each client only once', () => {
   const world = new SimBrokers(1);
   const [edge] = world.start('a');
   const client = edge!.connect({ hello: { incarnation: 1 } });

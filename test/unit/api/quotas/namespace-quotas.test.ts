@@ -8,7 +8,7 @@ import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts
 import { keptBuffers } from '../../../support/kept-buffers.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
-test('a broker does not keep the memory that the largest batch of each namespace took', () => {
+test('a broker does not retain a buffer for the largest batch of each namespace', () => {
   const world = new SimBrokers(1);
   const [one] = world.start('a');
   const tenants = new NamespaceQuotas({ broker: one!.broker, clock: world.clock });
@@ -21,7 +21,14 @@ test('a broker does not keep the memory that the largest batch of each namespace
     for (let namespace = 0; namespace < 20; namespace++) {
       const tenant = tenants.of(NamespaceMapper.of(`n${namespace}`));
       const ticket = new BatchAck(1, () => refused++);
-      tenant.intake.publish(task, tasks, { origin: '', ticket, assigned() {}, recipients() {} });
+      tenant.intake.publish(task, tasks, {
+        namespace: tenant.names.namespace,
+        guard: () => undefined,
+        origin: '',
+        ticket,
+        assigned() {},
+        recipients() {},
+      });
       tenant.names.leaveBody(task, 0, task.length, false);
     }
   });

@@ -10,7 +10,7 @@ import { part } from '../../../support/proto.ts';
 import { keptBuffers } from '../../../support/kept-buffers.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
-test('who keeps all others out by the number of its sessions is named in the log, once a minute', () => {
+test('at the session limit, the hosts with the most sessions are logged once a minute', () => {
   const world = new SimBrokers(1);
   world.start('a');
   const [broker] = world.brokers;
@@ -19,13 +19,13 @@ test('who keeps all others out by the number of its sessions is named in the log
     {
       limit: 'limits.sessions',
       most: [{ host: 'test', sessions: 100 }],
-      message: expect.stringContaining('no room'),
+      message: expect.stringContaining('session limit reached'),
     },
   ]);
 });
 
 test.each(['at the owner', 'at another broker'])(
-  'a session that comes back with smaller windows gets no more than fits them, %s',
+  'a session that resumes with smaller windows receives no more than those allow, %s',
   (where) => {
     const world = new SimBrokers(4);
     world.start('a', 'b');
@@ -52,7 +52,7 @@ test.each(['at the owner', 'at another broker'])(
 );
 
 test.each(['at the owner', 'at another broker'])(
-  'what a later connection does not list goes back, and as much comes on it at once, %s',
+  'leases that a reconnecting client does not list are released, and their credit is refilled at once, %s',
   (where) => {
     const world = new SimBrokers(4);
     world.start('a', 'b');
@@ -78,7 +78,7 @@ test.each([
   ['that has moved to its owner', 1, 0],
   ['that has moved from its owner', 0, 1],
   ['that has moved between others', 1, 2],
-])('a worker %s that comes back gets first what was on its way to it', (_, from, to) => {
+])('a reconnecting worker %s first receives the deliveries that were in flight', (_, from, to) => {
   const world = new SimBrokers(4);
   world.start('a', 'b', 'c');
   const owner = world.ownerOf('clerk');
@@ -110,7 +110,7 @@ test.each([
 test.each([
   ['also if sessions are kept apart only since then', ANYBODY.principal],
   ['also if its client shows a token only since then', principal('token', 'planner')],
-])('a session goes on at another broker, with what it holds, %s', (_, who) => {
+])('a session resumes at another broker with its leases, %s', (_, who) => {
   const world = new SimBrokers(4);
   const [one, two] = world.start('a', 'b');
   const attach = [{ attachment: 1, mailbox: 'clerk', window: 1 }];
@@ -133,7 +133,7 @@ test.each([
 });
 
 test.each(['at the owner', 'at another broker'])(
-  'what a later connection does not attach is detached, %s: it was, and nobody has heard of that',
+  'an attachment that a reconnecting client does not list is removed, %s',
   (where) => {
     const world = new SimBrokers(4);
     world.start('a', 'b');
@@ -157,7 +157,7 @@ test.each([
   ['types', { types: ['letter'] }],
   ['agent', { agent: 'ann' }],
   ['listener', { listener: true }],
-])('a number can stand for something else on a later connection: another %s', (_, change) => {
+])('a reconnecting client can reuse an attachment number with another %s', (_, change) => {
   const world = new SimBrokers(4);
   const [edge] = world.start('a');
   const attach = { attachment: 1, mailbox: 'planner', window: 9 };
@@ -177,7 +177,7 @@ test.each([
   expect(now).toMatchObject([change]);
 });
 
-test('who says no attachment keeps them all, unless that is said to be all there are', () => {
+test('a reconnecting client that lists no attachments keeps them, unless it marks the list as complete', () => {
   const world = new SimBrokers(4);
   world.start('a');
   const owner = world.ownerOf('clerk');
@@ -193,7 +193,7 @@ test('who says no attachment keeps them all, unless that is said to be all there
   expect(seats({ incarnation: 3, attachmentsComplete: true })).toBe(0);
 });
 
-test('batches that their client did not number are all published, and acknowledged one by one', () => {
+test('unnumbered batches are all published, and acknowledged one by one', () => {
   const world = new SimBrokers(1);
   const [broker] = world.start('a');
   const attach = [{ attachment: 1, mailbox: 'clerk', window: 2 }];
@@ -204,7 +204,7 @@ test('batches that their client did not number are all published, and acknowledg
   expect(client.deliveries.map(({ task }) => task?.id)).toEqual(['one', 'two']);
 });
 
-test('a client that lists its leases while their shard is handed over keeps them', () => {
+test('a client that lists its leases during the handover of their shard keeps them', () => {
   const world = new SimBrokers(1);
   world.start('a', 'b');
   const owner = world.ownerOf('clerk');
@@ -215,7 +215,7 @@ test('a client that lists its leases while their shard is handed over keeps them
   world.clock.advance(100);
   const [one, two] = client.deliveries;
 
-  // The end of the second task is the owner's last word, and takes long to write.
+  // The end of the second task is the owner's last record, and its append is slow.
   const { append } = world.log;
   const held: (() => void)[] = [];
   world.log.append = (...call) => held.push(() => append.apply(world.log, call));
@@ -237,7 +237,7 @@ test('a client that lists its leases while their shard is handed over keeps them
   ]);
 });
 
-test('what a client gets while it lists its leases stays with it, also if the clock is set back', () => {
+test('a lease that is delivered while the client lists its leases is kept, even if the clock is set back', () => {
   const world = new SimBrokers(1);
   const [broker] = world.start('a');
   const client = broker!.connect({
@@ -254,7 +254,7 @@ test('what a client gets while it lists its leases stays with it, also if the cl
   expect(client.deliveries).toHaveLength(1);
 });
 
-test('what stands behind a goodbye in its frame brings no session back', () => {
+test('messages after a goodbye in the same frame do not revive the session', () => {
   const world = new SimBrokers(1);
   world.start('a', 'b');
   const owner = world.ownerOf('clerk');
@@ -275,8 +275,8 @@ test('what stands behind a goodbye in its frame brings no session back', () => {
   expect(owner.broker.sessions.get(sessionId)).toBeUndefined();
 });
 
-describe('a client that says much and reads no answers', () => {
-  /** It is not heard any more. `said` is the number of batches that it has published. */
+describe('a client that does not read its responses', () => {
+  /** Publishes until the broker stops reading, and returns the number of published batches. */
   function unread() {
     const world = new SimBrokers(1);
     const [edge] = world.start('a');
@@ -293,7 +293,7 @@ describe('a client that says much and reads no answers', () => {
     return { client, said };
   }
 
-  test('is not heard until it does', () => {
+  test('the broker stops reading from the client until the client reads', () => {
     const { client, said } = unread();
     client.read();
     expect(client.heard).toBe(true);
@@ -303,14 +303,14 @@ describe('a client that says much and reads no answers', () => {
     );
   });
 
-  test('is not waited for when it has gone', () => {
+  test('the broker drops the unsent responses when the client disconnects', () => {
     const { client } = unread();
     client.cut();
     expect(client.heard).toBe(true);
   });
 });
 
-test('a client that was told to finish first, as its broker drained, reconnects when that is taken back', () => {
+test('a client that was told to finish its tasks during a drain reconnects when the drain is cancelled', () => {
   const world = new SimBrokers(1);
   const [edge] = world.start('a');
   const client = edge!.connect({ hello: { incarnation: 1 } });
@@ -324,7 +324,7 @@ test('a client that was told to finish first, as its broker drained, reconnects 
   ]);
 });
 
-test('no client is lost because the clock was set forward', () => {
+test('no session times out because the clock was set forward', () => {
   const world = new SimBrokers(1);
   const [edge] = world.start('a');
   const client = edge!.connect({ hello: { incarnation: 1 } });
@@ -338,7 +338,7 @@ test('no client is lost because the clock was set forward', () => {
   expect(client.ended).toBe(false);
 });
 
-test('a client that falls silent is lost in time, also if the clock was set back meanwhile', () => {
+test('a session without heartbeats times out, even if the clock was set back', () => {
   const world = new SimBrokers(1);
   const [edge] = world.start('a');
   const client = edge!.connect({ hello: { incarnation: 1 } });
@@ -356,7 +356,7 @@ test('a client that falls silent is lost in time, also if the clock was set back
   }
 });
 
-test('progress is not passed on if it is larger than a task may be, whatever of it is large', () => {
+test('progress above the task size limit is dropped, whichever field is large', () => {
   const world = new SimBrokers(1);
   const [edge] = world.start('a');
   const client = edge!.connect({
@@ -379,7 +379,7 @@ test('progress is not passed on if it is larger than a task may be, whatever of 
   expect(client.told.flatMap(({ progress }) => progress).map(({ message }) => message)).toEqual(['4']);
 });
 
-test('a session goes on at another broker, also if its namespace has as many as it may', () => {
+test('a session resumes at another broker even if its namespace is at its session limit', () => {
   const namespaces = Namespaces.read({ namespaces: [{ name: 'acme', limits: { sessions: 1 } }] }, 'test');
   const world = new SimBrokers(4, { namespaces });
   const [one, two] = world.start('a', 'b');
@@ -395,7 +395,7 @@ test('a session goes on at another broker, also if its namespace has as many as 
   expect(client.welcome).toMatchObject({ resumed: true });
 });
 
-test('a session does not keep the memory that the headers of a result took', () => {
+test('a session does not retain a buffer for the headers of a result', () => {
   const world = new SimBrokers(1);
   const [edge] = world.start('a');
   const clients = Array.from({ length: 30 }, () => edge!.connect({ hello: { incarnation: 1 } }));

@@ -6,10 +6,10 @@ import type { LocalSession } from '../../../../src/broker/sessions/registry.ts';
 import { Attachments } from '../../../../src/api/sessions/attachments.ts';
 import { AttachSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 
-test('what was on its way when the rules changed comes to the attachment that it was meant for', () => {
+test('a delivery in flight during a placement change reaches its original attachment', () => {
   let lanes = ['type:ocr~0', 'type:ocr~1'];
   const broker = {
-    atlas: { lanes: () => lanes },
+    atlas: { partitions: () => lanes },
     shardOf: () => 0,
     seating: { attach() {}, detach() {} },
   } as unknown as Broker;
@@ -26,10 +26,10 @@ test('what was on its way when the rules changed comes to the attachment that it
   expect(numbers.map((number) => attachments.numberOf(number))).toEqual([7, 7]);
 });
 
-test('an attachment that is said again before anybody serves it is answered once, when it is served', () => {
+test('an attachment that is repeated before an owner serves it is confirmed once', () => {
   const seats: Binding[] = [];
   const broker = {
-    atlas: { lanes: (mailbox: string) => [mailbox] },
+    atlas: { partitions: (mailbox: string) => [mailbox] },
     shardOf: () => 0,
     seating: { attach: (seat: Binding) => seats.push(seat), resize() {} },
   } as unknown as Broker;

@@ -5,7 +5,7 @@ import { Delivery } from '../../../../src/wire/native/delivery.ts';
 import { NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
-/** Connected sessions that share a pool. Each notes the frames that it has sent, and the memory that they lay in. */
+/** Connected sessions that share a pool. Each records its sent frames and their buffers. */
 function open(count: number) {
   const clock = new VirtualClock();
   const pool = new FramePool();
@@ -26,7 +26,7 @@ function open(count: number) {
   return { sessions, turn: () => clock.advance(1) };
 }
 
-test('sessions that send one after the other use the same memory', () => {
+test('sessions that send in turn reuse one buffer', () => {
   const { sessions, turn } = open(50);
   for (const { deliver } of sessions) {
     deliver('x'.repeat(200_000));
@@ -35,7 +35,7 @@ test('sessions that send one after the other use the same memory', () => {
   expect(new Set(sessions.map(({ sent }) => sent[0]!.memory)).size).toBe(1);
 });
 
-test('the memory that a very large task took is not kept', () => {
+test('the buffer of a very large task is not retained', () => {
   const { sessions, turn } = open(1);
   const { deliver, sent } = sessions[0]!;
   for (const bytes of [4_000_000, 10]) {
@@ -46,7 +46,7 @@ test('the memory that a very large task took is not kept', () => {
   expect(sent[1]!.memory.byteLength).toBeLessThan(10_000);
 });
 
-test('when many sessions have sent large frames at once, little of their memory is kept', () => {
+test('few buffers are retained after many sessions have sent large frames at once', () => {
   const { sessions, turn } = open(200);
   for (const bytes of [200_000, 10]) {
     for (const { deliver } of sessions) deliver('x'.repeat(bytes));
@@ -59,7 +59,7 @@ test('when many sessions have sent large frames at once, little of their memory 
 test.each([
   [200, 200_000],
   [3000, 10],
-])('after %i sessions have sent %i bytes at once, memory is used again as before', (count, bytes) => {
+])('buffers are reused again after %i sessions have sent %i bytes at once', (count, bytes) => {
   const { sessions, turn } = open(count);
   for (const { deliver } of sessions) deliver('x'.repeat(bytes));
   turn();
@@ -71,7 +71,7 @@ test.each([
   expect(sent[2]!.memory === sent[1]!.memory).toBe(true);
 });
 
-test('a few bytes for a client that does not read keep little memory, whatever they were written into', () => {
+test('a few unsent bytes for a stalled client do not retain a large buffer', () => {
   const { sessions, turn } = open(2);
   const [quick, slow] = [sessions[0]!, sessions[1]!];
   quick.deliver('x'.repeat(200_000));
@@ -85,7 +85,7 @@ test('a few bytes for a client that does not read keep little memory, whatever t
   expect(slow.sent[0]!.memory.byteLength).toBeLessThan(10_000);
 });
 
-test("a frame that waits for its connection stays the session's own, and one that is dropped reaches nobody", () => {
+test('an unsent frame is not shared with another session, and a dropped frame is sent to no client', () => {
   const { sessions, turn } = open(3);
   const [slow, gone, quick] = [sessions[0]!, sessions[1]!, sessions[2]!];
   slow.transport.busy = gone.transport.busy = true;

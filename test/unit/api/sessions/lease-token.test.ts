@@ -25,7 +25,7 @@ function read(bytes: Buffer): Lease {
   return lease;
 }
 
-test('what was sealed is opened again, read or where it stands, at any broker that has the secret', () => {
+test('any broker with the secret unmasks a masked lease, by value and in place', () => {
   fc.assert(
     fc.property(leases, fc.string(), (lease, session) => {
       const sealed = bytesOf(new LeaseTokens('secret', session).seal(lease));
@@ -40,7 +40,7 @@ test('what was sealed is opened again, read or where it stands, at any broker th
   );
 });
 
-test('a lease of another session, of the task beside it, or of another delivery is opened to something else', () => {
+test('a lease of another session, task or delivery unmasks to a different tag', () => {
   const seal = new LeaseTokens('secret', 'one');
   const mine = { shard: 1, order: 70_000, tag: 0x1234_5678, delivery: 1, epoch: 1, slot: 3 };
   const { tag } = seal.seal(mine);
@@ -58,7 +58,7 @@ test('a lease of another session, of the task beside it, or of another delivery 
   expect(tagOf(seal, { delivery: 2 })).not.toBe(mine.tag);
 });
 
-test('a lease is sealed in the same way by every version, because clients keep theirs while brokers are updated', () => {
+test('lease masking is stable across versions, because clients keep their leases during an upgrade', () => {
   const seal = new LeaseTokens('secret', 'one');
   const tags = [70_000, 2 ** 40 + 70_000, Number.MAX_SAFE_INTEGER].map(
     (order) => seal.seal({ shard: 1, order, tag: 0x1234_5678, delivery: 1, epoch: 1, slot: 3 }).tag,
@@ -66,7 +66,7 @@ test('a lease is sealed in the same way by every version, because clients keep t
   expect(tags).toEqual([3923906565, 1298984303, 2482550126]);
 });
 
-test('what is no lease is refused, and left as it is', () => {
+test('a malformed lease is refused and left unchanged', () => {
   const bytes = Buffer.alloc(5, 1);
   expect(() => new LeaseTokens('secret', 'one').openIn(bytes, 0, 5, new Lease())).toThrow('24 bytes');
   expect(bytes).toEqual(Buffer.alloc(5, 1));

@@ -2,7 +2,9 @@ import { expect, test } from '@jest/globals';
 import { SessionAuth } from '../../../../src/api/sessions/session-auth.ts';
 import { ANYBODY } from '../../../support/admission.ts';
 
-/** A session whose token the test withdraws and puts back. `look` returns what its client was told since. */
+/**
+ * A session whose token the test revokes and restores. `look` returns the messages to the client since the last call.
+ */
 function admitted() {
   let valid = true;
   const clearance = new SessionAuth({ ...ANYBODY, isStillValid: () => valid }, 10_000);
@@ -18,7 +20,7 @@ function admitted() {
   return { stands, look };
 }
 
-test('who shows no new token is asked for one, and closed after the grace period, whatever the clock does', () => {
+test('a client with a revoked token is asked to reconnect, and closed after the grace period despite clock jumps', () => {
   const { stands, look } = admitted();
   expect(look(1_000_000)).toEqual([]);
   stands(false);
@@ -28,7 +30,7 @@ test('who shows no new token is asked for one, and closed after the grace period
   expect(look(500_000)).toEqual(['closed']);
 });
 
-test('who was asked by mistake is asked again before it is closed', () => {
+test('a client whose token was restored gets a new grace period when the token is revoked again', () => {
   const { stands, look } = admitted();
   stands(false);
   expect(look(1_000_000)).toEqual(['asked']);

@@ -2,14 +2,14 @@ import { describe, expect, test } from '@jest/globals';
 import type { Broker } from '../../../../src/broker/broker.ts';
 import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
 import { Subscription } from '../../../../src/api/sessions/subscription.ts';
-import type { ServerCall } from '../../../../src/transport/grpc/call.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { Delivery } from '../../../../src/wire/native/delivery.ts';
 import { ANYBODY } from '../../../support/admission.ts';
 import { TestCall } from '../../../support/call.ts';
 import { VirtualClock } from '../../../support/clock.ts';
+import { statusOf } from '../../../../src/obs/internal-errors.ts';
 
-/** A subscriber whose owner is the test. */
+/** A subscription for which the test acts as the owner. */
 class Bench {
   readonly call = new TestCall();
   readonly clock = new VirtualClock();
@@ -29,12 +29,17 @@ class Bench {
         seating: { attach() {}, resume: () => this.resumed++ },
         relay: { pause() {} },
       } as unknown as Broker,
-      call: call as unknown as ServerCall<Buffer, Buffer>,
+      sink: {
+        peer: call.getPeer(),
+        write: (message, written) => call.write(message, written),
+        fail: (error) => call.fail(statusOf(error)),
+        onClose: (listener) => call.on('close', listener),
+      },
       clock,
       logger: silent,
-      leave: { caller: ANYBODY, needs: { verb: 'read', resource: 'planner', field: 'agent_id' } },
-      works: true,
-      ended: () => this.ended++,
+      grant: { caller: ANYBODY, action: { verb: 'read', resource: 'planner' }, field: 'agent_id' },
+      hostsAgent: true,
+      closed: () => this.ended++,
     });
     const wanted = { agent: 'a', types: new Set<string>(), taskIds: new Set<string>() };
     this.subscriber.attach('a', wanted, translate);
@@ -49,7 +54,7 @@ class Bench {
     this.subscriber.deliver(Object.assign(new Delivery(), { bytes, end: bytes.length }));
   }
 
-  /** Delivers for as long as it is ready. */
+  /** Delivers for as long as the subscription is ready. */
   fill(text = 'x', most = 1000): number {
     let count = 0;
     while (count < most && this.subscriber.ready()) {
@@ -59,21 +64,21 @@ class Bench {
     return count;
   }
 
-  /** The turn of the loop ends, and the client takes what was written, after so long. */
+  /** Ends the tick, and completes the write after `ms`. */
   take(ms = 1): void {
     this.turn();
     this.clock.advance(ms);
     this.call.written.at(-1)!.taken!();
   }
 
-  /** The turn of the loop ends. */
+  /** Ends the event loop tick. */
   turn(): void {
     while (this.clock.tick());
   }
 }
 
-describe('a stream without acknowledgements', () => {
-  test('leaves in one write a turn; what comes while that is under way leaves with the next', () => {
+describe('a subscription', () => {
+  test('the messages of one tick are written together, and later ones wait for that write', () => {
     const bench = new Bench();
     for (const text of ['a', 'b', 'c']) bench.deliver(text);
     bench.turn();
@@ -85,7 +90,7 @@ describe('a stream without acknowledgements', () => {
     expect(bench.said).toEqual(['a', 'b', 'c', 'd', 'e']);
   });
 
-  test('takes only so much before its client does, and tells its owner when there is room', () => {
+  test('the buffer is bounded, and the owner is resumed when it has room', () => {
     const bench = new Bench();
     expect(bench.fill()).toBe(10);
     bench.turn();
@@ -95,7 +100,7 @@ describe('a stream without acknowledgements', () => {
     expect(bench.subscriber.ready()).toBe(true);
   });
 
-  test('takes more from a client that keeps up, up to 100', () => {
+  test('the window grows to 100 for a client that keeps up', () => {
     const bench = new Bench();
     let most = 0;
     for (let round = 0; round < 3000; round++) {
@@ -105,7 +110,7 @@ describe('a stream without acknowledgements', () => {
     expect(most).toBe(100);
   });
 
-  test('takes a thousand of what nobody keeps, and says what it does not take', () => {
+  test('up to 1,000 best-effort messages are buffered, and further ones are reported as dropped', () => {
     const bench = new Bench();
     const offer = (): boolean => bench.subscriber.offer(Buffer.from('x'));
     expect(Array.from({ length: 1100 }, offer).filter((taken) => taken)).toHaveLength(1000);
@@ -114,7 +119,7 @@ describe('a stream without acknowledgements', () => {
     expect([bench.resumed, bench.subscriber.ready(), offer()]).toEqual([1, true, true]);
   });
 
-  test('takes less of what is large', () => {
+  test('fewer messages are buffered if they are large', () => {
     const bench = new Bench();
     expect(bench.fill('x'.repeat(600_000))).toBe(2);
   });
@@ -123,7 +128,7 @@ describe('a stream without acknowledgements', () => {
     ['', 0],
     [', also if the clock is set back', -3_600_000],
     [', and not before if the clock is set forward', 3_600_000],
-  ])('is ended with RESOURCE_EXHAUSTED when its client takes nothing for five minutes%s', (_, set) => {
+  ])('the stream ends with RESOURCE_EXHAUSTED if the client reads nothing for five minutes%s', (_, set) => {
     const bench = new Bench();
     bench.deliver('a');
     bench.turn();
@@ -139,7 +144,7 @@ describe('a stream without acknowledgements', () => {
     expect(subscriber.ready()).toBe(false);
   });
 
-  test('goes on for as long as its client takes something now and then', () => {
+  test('the stream stays open while the client reads occasionally', () => {
     const bench = new Bench();
     for (let times = 0; times < 3; times++) {
       bench.deliver('a');
@@ -150,7 +155,7 @@ describe('a stream without acknowledgements', () => {
     expect([bench.call.status, bench.clock.pending]).toEqual([undefined, 0]);
   });
 
-  test('may be silent for as long as there is nothing for it', () => {
+  test('an idle stream stays open', () => {
     const bench = new Bench();
     bench.deliver('a');
     bench.take();
@@ -159,7 +164,7 @@ describe('a stream without acknowledgements', () => {
     expect(bench.call.status).toBeUndefined();
   });
 
-  test('has ended once its call is over, and only once', () => {
+  test('the end of the stream is reported once', () => {
     const bench = new Bench();
     bench.call.emit('close');
     bench.call.emit('close');
@@ -168,7 +173,7 @@ describe('a stream without acknowledgements', () => {
     expect([bench.ended, bench.subscriber.connected, bench.said.length]).toEqual([1, false, 0]);
   });
 
-  test('leaves out what can not be translated, and lives', () => {
+  test('an untranslatable message is skipped, and the stream continues', () => {
     const bench = new Bench((bytes) => {
       if (bytes.length > 1) throw new RangeError('can not be said');
       return Buffer.from(bytes);

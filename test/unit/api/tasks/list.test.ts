@@ -5,7 +5,7 @@ import { ListTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/bro
 import { ANYBODY } from '../../../support/admission.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
 
-test('all tasks are listed at any broker, however much their workers have reported', () => {
+test('any broker lists all tasks, however large their progress is', () => {
   const world = new SimBrokers(1);
   const [one, two] = world.start('a', 'b');
   const attach = [1, 2].map((attachment) => ({ attachment, mailbox: `${attachment}`, window: 100 }));

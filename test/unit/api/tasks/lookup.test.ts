@@ -14,7 +14,7 @@ test.each([
   ['split', [1, 4]],
   ['split anew', [4, 3]],
   ['put together again', [4, 1]],
-])('a task that is held while its capability is %s is found, and cancelled', (_, spreads) => {
+])('a leased task can be found and cancelled after its capability is %s', (_, spreads) => {
   const world = new SimBrokers(8);
   const [one, two] = world.start('a', 'b');
   const split = (spread: number): void => {
@@ -58,7 +58,7 @@ test.each([
   expect(worker.aborted).toHaveLength(12);
 });
 
-test('a broadcast is found with its content, however many agents have a copy, also by who may see only some', () => {
+test('a caller that may read only one recipient finds a broadcast with its payload', () => {
   const world = new SimBrokers(1, { taskBytes: 100_000 });
   const [one, two] = world.start('a', 'b');
   const agents = Array.from({ length: 100 }, (_, index) => `agent-${index}`);
@@ -75,7 +75,7 @@ test('a broadcast is found with its content, however many agents have a copy, al
     ANONYMOUS,
     Policy.read({ rules: [{ who: ['*'], read: ['agent-7'] }] }, 'test'),
   );
-  const reader = { ...ANYBODY, rights, judged: () => rights };
+  const reader = { ...ANYBODY, permissions: rights, currentPermissions: () => rights };
   const request = create(GetTaskRequestSchema, { taskId: 'news', includeTask: true });
   const found = [one!, two!].map(({ broker }) => {
     let answer: GetTaskResponse | undefined;

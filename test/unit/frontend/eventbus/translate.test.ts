@@ -2,18 +2,15 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { JsonValue, MessageInitShape } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
+import { TaskMessageReader } from '../../../../src/frontend/eventbus/task-reader.ts';
+import { taskMessageOf, taskProgressOf, taskResultOf } from '../../../../src/frontend/eventbus/translate.ts';
+import { RESULT_TYPE, TASK_TYPE } from '../../../../src/wire/eventbus/payloads.ts';
 import {
-  RESULT_TYPE,
-  TASK_TYPE,
-  TaskMessageReader,
   nativeProgress,
   nativeResult,
   readProgress,
   readResult,
-  taskMessageOf,
-  taskProgressOf,
-  taskResultOf,
-} from '../../../../src/frontend/eventbus/translate.ts';
+} from '../../../../src/wire/eventbus/reports.ts';
 import { Outcome, ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import {
   Priority,
@@ -55,8 +52,8 @@ function request(task: TaskInit): Buffer {
   return Buffer.from(toBinary(PublishTaskRequestSchema, create(PublishTaskRequestSchema, { task })));
 }
 
-describe('a task of the event bus', () => {
-  test('travels as the payload of a native task that says what the broker must know, and comes out untouched', () => {
+describe('event bus tasks', () => {
+  test('a task is wrapped in a native task with its routing fields, and unwrapped unchanged', () => {
     const reader = new TaskMessageReader();
     fc.assert(
       fc.property(legacyTask, (init) => {
@@ -79,7 +76,7 @@ describe('a task of the event bus', () => {
     );
   });
 
-  test('is made of any native task, and always one that can be decoded', () => {
+  test('every native task translates to a decodable TaskMessage', () => {
     const contentType = fc.constantFrom(
       'application/json',
       'application/x+json',
@@ -98,7 +95,7 @@ describe('a task of the event bus', () => {
           create(TaskSchema, { ...task, contentType: type, payload: bytes }),
         );
         const out = fromBinary(TaskMessageSchema, taskMessageOf(native, 0, native.length, 1.5));
-        // A payload that happens to be a task message is taken at its word.
+        // A payload with the event bus content type is passed through.
         if (type === TASK_TYPE) return;
         expect(out.taskId).toBe(task.id);
         expect(out.parameters === undefined).toBe(bytes.length === 0);
@@ -106,7 +103,7 @@ describe('a task of the event bus', () => {
     );
   });
 
-  test('has JSON as base64 if it is nested so deeply that not all languages could decode the message', () => {
+  test('JSON that is nested too deeply for some decoders is sent as base64', () => {
     const messageWith = (levels: number) => {
       const payload = Buffer.from('{"a":'.repeat(levels) + '1' + '}'.repeat(levels));
       const task = create(TaskSchema, { id: 't', to: 'w', contentType: 'application/json', payload });
@@ -118,7 +115,7 @@ describe('a task of the event bus', () => {
   });
 });
 
-describe('a result of the event bus', () => {
+describe('event bus results', () => {
   test.each([
     [TaskStatus.UNSPECIFIED, Outcome.UNSPECIFIED],
     [TaskStatus.PENDING, Outcome.UNSPECIFIED],
@@ -126,7 +123,7 @@ describe('a result of the event bus', () => {
     [TaskStatus.COMPLETED, Outcome.SUCCEEDED],
     [TaskStatus.FAILED, Outcome.FAILED],
     [TaskStatus.CANCELLED, Outcome.CANCELLED],
-  ])('of status %i has outcome %i for sessions, and comes out untouched', (status, outcome) => {
+  ])('status %i becomes outcome %i for sessions, and is unwrapped unchanged', (status, outcome) => {
     const result = create(TaskResultSchema, {
       taskId: 't',
       status,
@@ -163,7 +160,7 @@ describe('a result of the event bus', () => {
     [Outcome.EXPIRED, TaskStatus.FAILED],
     [Outcome.DELIVERED, TaskStatus.COMPLETED],
     [Outcome.UNSPECIFIED, TaskStatus.UNSPECIFIED],
-  ])('is made of a native one: outcome %i is status %i', (outcome, status) => {
+  ])('the native outcome %i becomes status %i', (outcome, status) => {
     const native = create(ResultSchema, {
       taskId: 't',
       outcome,
@@ -187,8 +184,8 @@ describe('a result of the event bus', () => {
   });
 });
 
-describe('progress of the event bus', () => {
-  test('comes out untouched, and for sessions stays between 0 and 100 percent', () => {
+describe('event bus progress', () => {
+  test('progress is unwrapped unchanged, and its percentage is clamped for sessions', () => {
     for (const [percentage, percent] of [
       [-5, 0],
       [50, 50],
@@ -211,7 +208,7 @@ describe('progress of the event bus', () => {
   });
 });
 
-test('a report with a time in the wrong unit counts as made now', () => {
+test('a report with an out-of-range timestamp gets the current time', () => {
   // Nanoseconds where seconds belong.
   const never = { seconds: 1_700_000_000_000_000_000n };
   const by = { to: 'w', type: 'sum', requester: 'r', now: 7 };

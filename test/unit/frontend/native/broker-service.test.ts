@@ -1,32 +1,40 @@
-import { once } from 'node:events';
 import { connect } from 'node:http2';
-import { create, toBinary } from '@bufbuild/protobuf';
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import type { AccessControl } from '../../../../src/auth/access-control.ts';
-import type { NativeOptions } from '../../../../src/frontend/native/broker-service.ts';
-import { BrokerService } from '../../../../src/frontend/native/broker-service.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { pathOf, serviceDefinition } from '../../../../src/wire/native/service.ts';
+import { ClientFrameSchema, ServerFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { pathOf } from '../../../../src/wire/native/service.ts';
 import { ANYBODY } from '../../../support/admission.ts';
 import { TestCall } from '../../../support/call.ts';
 import { grpcPort } from '../../../support/grpc-port.ts';
 import { grpcMessage } from '../../../support/http2.ts';
 import { until } from '../../../support/inbox.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
+import type { Api } from '../../../../src/api/api.ts';
+import type { ClientServices } from '../../../../src/api/client.ts';
+import { Client } from '../../../../src/api/client.ts';
+import { Backpressure } from '../../../../src/api/sessions/backpressure.ts';
+import { brokerService } from '../../../../src/frontend/native/broker-service.ts';
+import type { Handler } from '../../../../src/transport/grpc/call.ts';
+
+/** The service of a simulated broker. `authenticate` decides when a call is authenticated. */
+function serviceOf(world: SimBrokers, authenticate: (succeed: () => void) => void) {
+  const { broker, door: sessions } = world.start('a')[0]!;
+  const services = { sessions, backpressure: new Backpressure(broker, world.clock) } as ClientServices;
+  const api: Pick<Api, 'authenticate'> = {
+    authenticate: (_call, done) => authenticate(() => done(undefined, new Client(services, ANYBODY))),
+  };
+  return brokerService(api as Api);
+}
 
 function say(call: TestCall, frame: MessageInitShape<typeof ClientFrameSchema>): void {
   call.say(Buffer.from(toBinary(ClientFrameSchema, create(ClientFrameSchema, frame))));
 }
 
-test('while the log can not keep up, who publishes is not read, and everybody else is', () => {
+test('while the log is congested, publishing sessions are paused and other sessions are not', () => {
   const world = new SimBrokers(1, { taskBytes: 4_000_000 });
-  const [one] = world.start('a');
-  const { broker, door: sessions } = one!;
-  const door: Pick<AccessControl, 'admit'> = { admit: (_caller, done) => done(undefined, ANYBODY) };
-  const options = { broker, clock: world.clock, door, sessions } as unknown as NativeOptions;
-  const { connect } = new BrokerService(options).implementation();
+  const connect = serviceOf(world, (succeed) => succeed()).implementation['connect'] as Handler;
   const [publisher, worker] = [new TestCall(), new TestCall()];
   for (const call of [publisher, worker]) {
     call.to(connect);
@@ -49,19 +57,10 @@ test('while the log can not keep up, who publishes is not read, and everybody el
   expect(publisher.paused).toBe(false);
 });
 
-test('what a client says while its token is verified is not lost', async () => {
+test('frames that arrive while a token is verified are not lost', async () => {
   const world = new SimBrokers(1);
-  const [one] = world.start('a');
-  const { broker, door: sessions } = one!;
   let admit: (() => void) | undefined;
-  const door: Pick<AccessControl, 'admit'> = {
-    admit: (_caller, done) => void (admit = () => done(undefined, ANYBODY)),
-  };
-  const options = { broker, clock: world.clock, door, sessions } as unknown as NativeOptions;
-  const service = {
-    definition: serviceDefinition(Broker, ['connect', 'publish']),
-    implementation: new BrokerService(options).implementation(),
-  };
+  const service = serviceOf(world, (succeed) => (admit = succeed));
   await using served = await grpcPort([service]);
   const client = connect(`http://127.0.0.1:${served.port}`);
   const call = client.request({
@@ -74,8 +73,12 @@ test('what a client says while its token is verified is not lost', async () => {
   await until(() => admit !== undefined);
   await new Promise((answered) => client.ping(answered));
   admit?.();
-  const answer = once(call, 'data');
-  world.clock.advance(10);
-  expect(await answer).toHaveLength(1);
+  const frames: Buffer[] = [];
+  call.on('data', (frame: Buffer) => frames.push(frame));
+  await until(() => {
+    world.clock.advance(1);
+    return frames.length > 0;
+  });
+  expect(fromBinary(ServerFrameSchema, frames[0]!.subarray(5)).welcome).toBeDefined();
   client.destroy();
 });

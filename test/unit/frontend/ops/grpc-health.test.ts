@@ -1,12 +1,10 @@
 import { expect, test } from '@jest/globals';
-import type { Broker } from '../../../../src/broker/broker.ts';
 import { grpcHealth } from '../../../../src/frontend/ops/grpc-health.ts';
 import type { Handler } from '../../../../src/transport/grpc/call.ts';
 import { TestCall } from '../../../support/call.ts';
 
-test('nothing is kept for who watches a service that does not exist', () => {
-  const broker = { phase: 'ready', watch() {} } as unknown as Broker;
-  const [service] = grpcHealth(broker, ['agenthub.v1.Broker']);
+test('watching an unknown service retains no listener', () => {
+  const [service] = grpcHealth({ watchReadiness: (listener) => listener(true) }, ['agenthub.v1.Broker']);
   const watch = service!.implementation['watch'] as Handler<unknown, unknown>;
   const watched = (name: string): { said: unknown[]; listeners: number } => {
     const call = new TestCall({ service: name }).to(watch);

@@ -12,15 +12,15 @@ import {
   GetTaskResponseSchema,
 } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { EventBus } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
-import { kindOfText, NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
+import { TaskMessageSchema } from '../../../../src/wire/gen/eventbus/eventbus_pb.ts';
+import { MAPPED_FIELDS, NamespaceMapper } from '../../../../src/wire/native/namespace-mapper.ts';
 
 const acme = NamespaceMapper.of('acme');
 const plain = NamespaceMapper.of('');
 
 /**
- * Every text of every message that is neither a name nor words of the broker. A new field must be put here, or into
- * the table of `names.ts`: whoever forgets it would tell one namespace of another.
+ * All string fields that contain no names. A new field must be listed here or in `MAPPED_FIELDS`, so that no name leaks
+ * between namespaces by omission.
  */
 const OTHER_TEXTS = `
 AgentRange.prefix AgentView.session_id AgentView.client AgentView.types AgentView.peer AssignedId.id BrokerView.id
@@ -40,25 +40,22 @@ Refusal.field Refusal.limit Repeat.cron Repeat.time_zone Result.task_id Result.t
 SetPlacementRequest.default_pool ShardView.owner ShardView.assigned ShardView.pool ShardView.pinned UnpinShardResponse.broker StatsResponse.broker
 StatsResponse.version Task.id Task.type Task.content_type Task.headers Task.context_id TaskView.id TaskView.type
 TaskView.session_id TaskView.dead_reason TaskWait.broker Welcome.session_id Welcome.broker Welcome.version
-TaskMessage.task_id TaskMessage.task_type TaskMessage.requester_agent_id TaskMessage.responder_agent_id
-TaskResult.task_id TaskResult.error_message TaskResult.executor_agent_id TaskProgress.task_id
-TaskProgress.progress_message TaskProgress.executor_agent_id PublishResponse.error
-SubscribeToTasksRequest.task_types SubscribeToTaskResultsRequest.task_ids TaskEvent.id TaskEvent.type
+TaskEvent.id TaskEvent.type
 WatchTasksRequest.types WatchTasksRequest.after WatchTasksResponse.next
 Failed.stack TaskView.dead_stack ImportedTask.dead_executor ImportedTask.dead_stack
 `;
 
-describe('what a message says', () => {
-  test('is a name, words of the broker, or known to be neither', () => {
+describe('mapping of messages', () => {
+  test('every string field is either mapped or listed as containing no names', () => {
     const unknown: string[] = [];
     const others = new Set(OTHER_TEXTS.trim().split(/\s+/));
-    for (const message of messagesOf([Broker, Admin, EventBus])) {
+    for (const message of messagesOf([Broker, Admin])) {
       for (const field of message.fields) {
         const isText =
           (field.fieldKind === 'scalar' && field.scalar === ScalarType.STRING) ||
           (field.fieldKind === 'list' && field.listKind === 'scalar' && field.scalar === ScalarType.STRING) ||
           (field.fieldKind === 'map' && field.mapKind === 'scalar');
-        if (!isText || kindOfText(message.typeName, field.name)) continue;
+        if (!isText || MAPPED_FIELDS[message.typeName]?.[field.name]) continue;
         const name = `${message.name}.${field.name}`;
         if (!others.has(name)) unknown.push(name);
       }
@@ -66,7 +63,7 @@ describe('what a message says', () => {
     expect(unknown).toEqual([]);
   });
 
-  test('comes in with names of the namespace, and goes out without', () => {
+  test('a request is qualified, and a response is unqualified in a copy', () => {
     const request = acme.entering(create(GetTaskRequestSchema, { taskId: 'a', mailbox: 'type:ocr' }));
     expect(request.mailbox).toBe(qualified('acme', 'type:ocr'));
     const answer = create(GetTaskResponseSchema, {
@@ -91,7 +88,7 @@ describe('what a message says', () => {
     expect(toBinary(GetTaskResponseSchema, answer)).toEqual(before);
   });
 
-  test('must not have names that say a namespace, in none of them', () => {
+  test('a request with a qualified name is refused in every namespace', () => {
     for (const names of [plain, acme, NamespaceMapper.of('other-one')]) {
       const mailbox = qualified('acme', 'planner');
       expect(() => names.entering(create(GetTaskRequestSchema, { mailbox }))).toThrow('mailbox');
@@ -99,7 +96,7 @@ describe('what a message says', () => {
     }
   });
 
-  test('is not said at all rather than to another namespace', () => {
+  test('a response with a name of another namespace is refused', () => {
     const answer = create(ListMailboxesResponseSchema, {
       mailboxes: [{ mailbox: 'planner' }, { mailbox: qualified('acme', 'planner') }],
     });
@@ -111,11 +108,22 @@ describe('what a message says', () => {
   });
 });
 
-describe('a serialized task', () => {
+test('the mapping knows every message type of the native services', () => {
+  for (const schema of messagesOf([Broker, Admin]))
+    expect(acme.leaving(create(schema))).toEqual(create(schema));
+});
+
+test.each([plain, acme])('an unknown message type is refused in the namespace "$namespace"', (names) => {
+  const message = create(TaskMessageSchema, { responderAgentId: 'planner' });
+  expect(() => names.entering(message)).toThrow('does not know the message type eventbus.TaskMessage');
+  expect(() => names.leaving(message)).toThrow('does not know the message type eventbus.TaskMessage');
+});
+
+describe('mapping of serialized tasks', () => {
   const names = fc.constantFrom('planner', 'type:ocr', 'plänner@eu', '*', 'a:b');
   const agents = fc.constantFrom('', 'planner', 'é');
 
-  test('has names of the namespace inside of the cluster, and is what it was outside', () => {
+  test('qualifying and unqualifying a task restores it', () => {
     fc.assert(
       fc.property(names, agents, fc.string(), fc.uint8Array(), (to, requester, id, payload) => {
         const task = create(TaskSchema, { to, requester, id, payload, headers: { a: 'b' }, priority: 3 });
@@ -132,7 +140,7 @@ describe('a serialized task', () => {
     );
   });
 
-  test('counts by its last name, as protobuf says', () => {
+  test('the last occurrence of a repeated name counts, as in protobuf', () => {
     const bytes = Buffer.concat([
       toBinary(TaskSchema, create(TaskSchema, { to: 'first' })),
       toBinary(TaskSchema, create(TaskSchema, { to: 'last' })),
@@ -143,7 +151,7 @@ describe('a serialized task', () => {
   });
 
   test.each([qualified('globex', 'planner'), qualified('acme', 'planner'), 'reply:planner', 'a\u0000'])(
-    'for %j is refused',
+    'a task addressed to %j is refused',
     (to) => {
       const bytes = toBinary(TaskSchema, create(TaskSchema, { to }));
       expect(() => acme.enterTask(bytes, 0, bytes.length, new ByteWriter())).toThrow(HubError);
@@ -151,7 +159,7 @@ describe('a serialized task', () => {
   );
 });
 
-test('a serialized result goes out without the namespace', () => {
+test('a serialized result is unqualified', () => {
   const result = create(ResultSchema, {
     taskId: 'a',
     to: qualified('acme', 'type:ocr'),
@@ -171,7 +179,7 @@ test('a serialized result goes out without the namespace', () => {
   });
 });
 
-test('an error speaks of names as they are in the namespace', () => {
+test('an error message is unqualified', () => {
   const error = new HubError('exhausted', `the mailbox ${qualified('acme', 'type:ocr')} is full`, {
     limit: 'limits.mailboxDepth',
     retryAfterMs: 1000,
@@ -183,7 +191,7 @@ test('an error speaks of names as they are in the namespace', () => {
   });
 });
 
-/** All messages that calls of these services carry, with those inside of them. */
+/** All message types that these services use, including nested ones. */
 function messagesOf(
   services: readonly { readonly methods: readonly { input: DescMessage; output: DescMessage }[] }[],
 ) {

@@ -1,27 +1,6 @@
-/** A condition that the broker needs to work. */
-export interface HealthCheck {
-  readonly name: string;
-  readonly healthy: boolean;
-  /** The problem, or other useful information. */
-  readonly message?: string;
-  /**
-   * What a failed check means. `life`: a restart may help. `readiness`: the broker only accepts no more work for now,
-   * for example because it is starting or draining.
-   */
-  readonly concerns: 'life' | 'readiness';
-  /** When it was checked, in milliseconds since the Unix epoch. */
-  readonly checkedAt: number;
-  readonly durationMs: number;
-}
+import type { Health, HealthCheck } from '../../api/admin/ops-target.ts';
 
-/** The health of a broker. */
-export interface Health {
-  readonly checks: readonly HealthCheck[];
-  readonly version: string;
-  readonly uptimeMs: number;
-}
-
-/** The response of `/health` and `/ready`. Probes written for the first AgentHub read this format. */
+/** The response of `/health` and `/ready`. Probes written for the Go AgentHub read this format. */
 export interface HealthDocument {
   readonly status: 'healthy' | 'unhealthy';
   readonly checks: readonly {

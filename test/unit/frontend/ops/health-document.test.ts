@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
-import { goDuration } from '../../../../src/api/admin/health.ts';
+import { goDuration } from '../../../../src/frontend/ops/health-document.ts';
 
-describe('a duration as Go writes it', () => {
+describe('goDuration', () => {
   test.each([
     [-1, '0s'],
     [0, '0s'],
@@ -16,7 +16,7 @@ describe('a duration as Go writes it', () => {
     [3_599_000, '59m59s'],
     [3_600_000, '1h0m0s'],
     [90_061_001, '25h1m1.001s'],
-  ])('%d ms is %s', (ms, expected) => {
+  ])('%d ms is formatted as %s', (ms, expected) => {
     expect(goDuration(ms)).toBe(expected);
   });
 });

@@ -1,21 +1,20 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import type { AdminOptions } from '../../../../src/frontend/native/admin-service.ts';
-import { AdminService } from '../../../../src/frontend/native/admin-service.ts';
 import type { DrainResponse } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { DrainRequestSchema } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import { ANYBODY } from '../../../support/admission.ts';
-import { TestCall } from '../../../support/call.ts';
 import type { SimBroker } from '../../../support/sim-brokers.ts';
 import { SimBrokers } from '../../../support/sim-brokers.ts';
+import type { PodOptions } from '../../../../src/api/admin/drain.ts';
+import { PodDrain } from '../../../../src/api/admin/drain.ts';
+import type { BrokerStatus } from '../../../../src/api/admin/status.ts';
 
 /** A broker whose drain only counts sessions. The returned function calls `Drain` there. */
 function drainable(
   world: SimBrokers,
   { broker }: SimBroker,
   sessions: () => number,
-  more: Partial<AdminOptions>,
+  pod: PodOptions,
 ): (asked: MessageInitShape<typeof DrainRequestSchema>) => Promise<DrainResponse> {
   const status = () => ({
     state: sessions() === 0 ? 'drained' : 'draining',
@@ -23,29 +22,19 @@ function drainable(
     sessions: sessions(),
     activeTasks: 0,
   });
-  const { drain } = new AdminService({
+  const drain = new PodDrain({
     broker,
-    clock: world.clock,
-    status: { drain: { start() {}, cancel() {}, status } },
-    door: {
-      admit: (_caller: unknown, done: (error: undefined, admission: typeof ANYBODY) => void) =>
-        done(undefined, ANYBODY),
-      audit: { during: (_actor: unknown, _verb: string, _on: string, act: () => unknown) => act() },
-    },
-    ...more,
-  } as unknown as AdminOptions).implementation();
+    status: { drain: { start() {}, cancel() {}, status } } as unknown as BrokerStatus,
+    ...pod,
+  });
   return (asked) => {
-    const answer = new Promise<DrainResponse>((resolve, reject) => {
-      new TestCall(create(DrainRequestSchema, asked)).to(drain, (error, response) =>
-        error ? reject(new Error(error.details)) : resolve(response!),
-      );
-    });
+    const answer = drain.drain(create(DrainRequestSchema, asked));
     world.clock.advance(5000);
     return answer;
   };
 }
 
-test('other workers of a pod hear of each drain that begins or is taken back, and of no question', async () => {
+test('the other processes of a pod are notified when a drain starts or is cancelled, but not of a status request', async () => {
   const world = new SimBrokers(1);
   const [edge] = world.start('a');
   const heard: boolean[] = [];
@@ -56,7 +45,7 @@ test('other workers of a pod hear of each drain that begins or is taken back, an
   expect(heard).toEqual([true, false, false]);
 });
 
-test('a drain has finished when all workers of the pod are empty, whichever of them is asked', async () => {
+test('a drain is finished when all processes of the pod are empty, whichever process is called', async () => {
   const world = new SimBrokers(4);
   const [one, two, other] = world.start('pod-0.w1-a', 'pod-0.w2-b', 'pod-1.w1-c');
   let left = 2;

@@ -1,0 +1,157 @@
+import type { Message } from '@bufbuild/protobuf';
+import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import type { Scoped } from '../../broker/rpc/method.ts';
+import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
+import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import {
+  GetPlacementResponseSchema,
+  PlacementSchema,
+  SetPlacementResponseSchema,
+} from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { readRules, writeRules } from '../../wire/native/placement.ts';
+import type { AgentList } from './agent-list.ts';
+import type { BulkOperations } from './bulk.ts';
+import type { PodDrain } from './drain.ts';
+import type { MailboxList } from './mailbox-list.ts';
+import { changePlacement, placementOf } from './placement.ts';
+import type { ShardViews } from './shards.ts';
+import { moveShard, unpinShard } from './shards.ts';
+import type { Stats } from './stats.ts';
+
+/** The operations of `agenthub.v1.Admin` for one caller; `admin.proto` documents each. Every change is audited. */
+export class AdminClient {
+  readonly #services: AdminServices;
+  readonly #caller: Caller;
+
+  constructor(services: AdminServices, caller: Caller) {
+    this.#services = services;
+    this.#caller = caller;
+  }
+
+  listMailboxes(request: pb.ListMailboxesRequest): Promise<pb.ListMailboxesResponse> {
+    return this.#query('listMailboxes', request, (scoped) => this.#services.mailboxes.list(scoped));
+  }
+
+  listAgents(request: pb.ListAgentsRequest): Promise<pb.ListAgentsResponse> {
+    return this.#query('listAgents', request, (scoped) => this.#services.agents.list(scoped));
+  }
+
+  listShards(request: pb.ListShardsRequest): Promise<pb.ListShardsResponse> {
+    return this.#query('listShards', request, () => this.#services.shards.list());
+  }
+
+  stats(request: pb.StatsRequest): Promise<pb.StatsResponse> {
+    return this.#query('stats', request, (scoped) => this.#services.stats.of(scoped));
+  }
+
+  getPlacement(request: pb.GetPlacementRequest): Promise<pb.GetPlacementResponse> {
+    return this.#query('getPlacement', request, () =>
+      create(GetPlacementResponseSchema, { placement: placementMessage(placementOf(this.#services.broker)) }),
+    );
+  }
+
+  setPlacement(request: pb.SetPlacementRequest): Promise<pb.SetPlacementResponse> {
+    return this.#command('setPlacement', request, `version ${request.version}`, async (qualified) => {
+      const placement = await changePlacement(this.#services.broker, readRules(qualified));
+      return create(SetPlacementResponseSchema, { placement: placementMessage(placement) });
+    });
+  }
+
+  replayDeadLetters(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
+    return this.#mailboxCommand('replayDeadLetters', request, (qualified) =>
+      this.#services.bulk.replay(qualified),
+    );
+  }
+
+  purgeMailbox(request: pb.PurgeMailboxRequest): Promise<pb.PurgeMailboxResponse> {
+    return this.#mailboxCommand('purgeMailbox', request, (qualified) => this.#services.bulk.purge(qualified));
+  }
+
+  importTasks(request: pb.ImportTasksRequest): Promise<pb.ImportTasksResponse> {
+    return this.#command('importTasks', request, `${request.tasks.length}`, (qualified) =>
+      this.#services.bulk.import(qualified),
+    );
+  }
+
+  moveShard(request: pb.MoveShardRequest): Promise<pb.MoveShardResponse> {
+    return this.#command('moveShard', request, `${request.shard}`, (qualified) =>
+      moveShard(this.#services.broker, qualified),
+    );
+  }
+
+  unpinShard(request: pb.UnpinShardRequest): Promise<pb.UnpinShardResponse> {
+    return this.#command('unpinShard', request, `${request.shard}`, (qualified) =>
+      unpinShard(this.#services.broker, qualified),
+    );
+  }
+
+  drain(request: pb.DrainRequest): Promise<pb.DrainResponse> {
+    const drain = (): Promise<pb.DrainResponse> => this.#services.pod.drain(request);
+    if (request.status && !request.cancel) return this.#query('drain', request, drain);
+    return this.#command('drain', request, request.cancel ? 'cancel' : 'start', drain);
+  }
+
+  #query<Request extends Message, Response extends Message>(
+    operation: Operation,
+    request: Request,
+    run: (scoped: Scoped<Request>) => Response | Promise<Response>,
+  ): Promise<Response> {
+    const { names } = this.#caller;
+    return names.call(request, (qualified) => {
+      this.#require(operation);
+      return run({ namespace: names.namespace, request: qualified });
+    });
+  }
+
+  /** @param target what the operation changes, for the audit log */
+  #command<Request extends Message, Response extends Message>(
+    operation: Operation,
+    request: Request,
+    target: string,
+    run: (qualified: Request) => Promise<Response>,
+  ): Promise<Response> {
+    return this.#caller.names.call(request, (qualified) => {
+      this.#require(operation);
+      return this.#caller.audited(operation, target, () => run(qualified));
+    });
+  }
+
+  /** Like a command, but a policy rule that grants `manage` on the mailbox is also sufficient. */
+  #mailboxCommand<Request extends Message & { readonly mailbox: string }, Response extends Message>(
+    operation: Operation,
+    request: Request,
+    run: (qualified: Request) => Promise<Response>,
+  ): Promise<Response> {
+    const { names, permissions } = this.#caller;
+    return names.call(request, (qualified) => {
+      const { mailbox } = qualified;
+      if (!permissions.limited || !permissions.may({ verb: 'manage', resource: mailbox }))
+        this.#require(operation);
+      return this.#caller.audited(operation, names.unqualify(mailbox), () => run(qualified));
+    });
+  }
+
+  #require(operation: Operation): void {
+    this.#caller.require({ verb: 'admin', resource: operation }, '');
+  }
+}
+
+/** What all admin clients of a broker share. */
+export interface AdminServices {
+  readonly broker: Broker;
+  readonly mailboxes: MailboxList;
+  readonly agents: AgentList;
+  readonly shards: ShardViews;
+  readonly stats: Stats;
+  readonly bulk: BulkOperations;
+  readonly pod: PodDrain;
+}
+
+/** The name of an operation in the policy and the audit log. */
+type Operation = keyof typeof pb.Admin.method;
+
+function placementMessage({ pools, ...rules }: PlacementDocument): pb.Placement {
+  return create(PlacementSchema, { ...writeRules(rules), pools: [...pools] });
+}

@@ -1,0 +1,91 @@
+import { create } from '@bufbuild/protobuf';
+import type { Broker } from '../../broker/broker.ts';
+import { BatchAck } from '../../broker/ingress/batch-ack.ts';
+import { TaskImporter } from '../../broker/ingress/import-export.ts';
+import { rpcMethodOf } from '../../broker/rpc/method.ts';
+import type { ShardRpc } from '../../broker/rpc/router.ts';
+import { purge, replay } from '../../broker/tasks/bulk.ts';
+import { refusalOf } from '../../obs/internal-errors.ts';
+import type { Clock } from '../../std/clock.ts';
+import { promised } from '../../std/done.ts';
+import { toHubError } from '../../std/errors.ts';
+import { idKey } from '../../std/hash/id-hash.ts';
+import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import {
+  Admin,
+  ImportTasksResponseSchema,
+  PurgeMailboxResponseSchema,
+  ReplayDeadLettersResponseSchema,
+} from '../../wire/gen/agenthub/v1/admin_pb.ts';
+
+/** Replays, purges and imports many tasks at once, on whichever brokers own them. */
+export class BulkOperations {
+  private readonly broker: Broker;
+  private readonly replayRpc: ShardRpc<pb.ReplayDeadLettersRequest, pb.ReplayDeadLettersResponse>;
+  private readonly purgeRpc: ShardRpc<pb.PurgeMailboxRequest, pb.PurgeMailboxResponse>;
+
+  constructor(broker: Broker, clock: Clock) {
+    const { router } = broker;
+    this.broker = broker;
+    this.replayRpc = router.defineShardRpc(
+      rpcMethodOf(Admin.method.replayDeadLetters),
+      false,
+      (request, _shards, done) =>
+        replay(broker, clock, request, (replayed) =>
+          done(undefined, create(ReplayDeadLettersResponseSchema, { replayed: BigInt(replayed) })),
+        ),
+    );
+    this.purgeRpc = router.defineShardRpc(
+      rpcMethodOf(Admin.method.purgeMailbox),
+      false,
+      (request, _shards, done) =>
+        purge(broker, clock, request, (purged) =>
+          done(undefined, create(PurgeMailboxResponseSchema, { purged: BigInt(purged) })),
+        ),
+    );
+  }
+
+  /** Requeues dead letters in their source mailbox. */
+  async replay(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
+    const responses = await this.callPartitions(this.replayRpc, request);
+    const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
+    return create(ReplayDeadLettersResponseSchema, { replayed });
+  }
+
+  /** Removes tasks from a mailbox. */
+  async purge(request: pb.PurgeMailboxRequest): Promise<pb.PurgeMailboxResponse> {
+    const responses = await this.callPartitions(this.purgeRpc, request);
+    const purged = responses.reduce((sum, response) => sum + response.purged, 0n);
+    return create(PurgeMailboxResponseSchema, { purged });
+  }
+
+  /** Appends tasks that were exported from another cluster. */
+  import({ tasks }: pb.ImportTasksRequest): Promise<pb.ImportTasksResponse> {
+    const { broker } = this;
+    const importer = new TaskImporter(idKey(broker.log.generation), broker.atlas);
+    return new Promise((resolve) => {
+      const ack = new BatchAck(tasks.length, ({ refused }) => {
+        const refusals = refused.map(({ index, error }) => refusalOf(index, error));
+        resolve(create(ImportTasksResponseSchema, { refused: refusals }));
+      });
+      for (const [index, task] of tasks.entries()) {
+        try {
+          broker.ingress.import(importer.unpack(task), index, ack);
+        } catch (error) {
+          ack.refuse(index, toHubError(error));
+        }
+      }
+    });
+  }
+
+  /** Calls the owner of each partition of the mailbox. */
+  private callPartitions<Request extends { readonly mailbox: string }, Response>(
+    rpc: ShardRpc<Request, Response>,
+    request: Request,
+  ): Promise<readonly Response[]> {
+    const { broker } = this;
+    const call = (mailbox: string): Promise<Response> =>
+      promised((done) => rpc.ofShard(broker.shardOf(mailbox), { ...request, mailbox }, done));
+    return Promise.all(broker.atlas.partitions(request.mailbox).map(call));
+  }
+}

@@ -1,0 +1,55 @@
+import type { PlacementRules } from '../../core/placement/rules.ts';
+import type { Capacity } from '../../wire/documents/capacity.ts';
+import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
+
+/** What the operational API reports on and controls: one broker, or all brokers of a pod. Errors are HubErrors. */
+export interface OpsTarget {
+  readonly health: () => Health | Promise<Health>;
+  readonly metrics: { readonly contentType: string; text(): Promise<string> };
+  readonly capacity: () => Capacity | Promise<Capacity>;
+  /** `start` and `cancel` are idempotent. */
+  readonly drain: {
+    status(): DrainStatus | Promise<DrainStatus>;
+    start(): void | Promise<void>;
+    cancel(): void | Promise<void>;
+  };
+  /** `change` rejects if the rules are invalid or outdated. */
+  readonly placement: {
+    read(): PlacementDocument | Promise<PlacementDocument>;
+    change(rules: PlacementRules): Promise<PlacementDocument>;
+  };
+}
+
+/** The progress of a drain, as shown by `/drain`. */
+export interface DrainStatus {
+  readonly state: 'serving' | 'draining' | 'drained';
+  /** Shards that other brokers still have to take over; 0 if no other broker could. */
+  readonly shards: number;
+  /** Sessions that still have to move. Event bus streams can't move, and end with the broker. */
+  readonly sessions: number;
+  /** Tasks that workers connected to this broker still hold. */
+  readonly activeTasks: number;
+}
+
+/** The health of a broker. */
+export interface Health {
+  readonly checks: readonly HealthCheck[];
+  readonly version: string;
+  readonly uptimeMs: number;
+}
+
+/** The result of one health check. */
+export interface HealthCheck {
+  readonly name: string;
+  readonly healthy: boolean;
+  /** The problem, or other useful information. */
+  readonly message?: string;
+  /**
+   * The probe that fails with this check. `life` (liveness): a restart may help. `readiness`: the broker accepts no new
+   * work for now, for example because it is starting or draining.
+   */
+  readonly concerns: 'life' | 'readiness';
+  /** The time of the check, in Unix milliseconds. */
+  readonly checkedAt: number;
+  readonly durationMs: number;
+}

@@ -1,0 +1,111 @@
+import type { AccessControl } from '../auth/access-control.ts';
+import type { Broker } from '../broker/broker.ts';
+import type { RecentLatencies } from '../obs/sliding-histogram.ts';
+import type { Clock, Random } from '../std/clock.ts';
+import type { Done } from '../std/done.ts';
+import type { Logger } from '../std/logger.ts';
+import type { CallInfo } from '../transport/call-info.ts';
+import { AgentList } from './admin/agent-list.ts';
+import { BulkOperations } from './admin/bulk.ts';
+import { ClusterInfo } from './admin/cluster-info.ts';
+import type { PodOptions } from './admin/drain.ts';
+import { PodDrain } from './admin/drain.ts';
+import { MailboxList } from './admin/mailbox-list.ts';
+import { ShardViews } from './admin/shards.ts';
+import { Stats } from './admin/stats.ts';
+import type { BrokerStatus } from './admin/status.ts';
+import type { ClientServices } from './client.ts';
+import { Client } from './client.ts';
+import type { NamespaceQuotas } from './quotas/namespace-quotas.ts';
+import type { QuotaLimits } from './quotas/quotas.ts';
+import { Quotas } from './quotas/quotas.ts';
+import { SessionAcceptor } from './sessions/acceptor.ts';
+import { Backpressure } from './sessions/backpressure.ts';
+import type { SessionSettings } from './sessions/session.ts';
+import { Subscriptions } from './sessions/subscriptions.ts';
+import { TaskList } from './tasks/list.ts';
+import { TaskLookup } from './tasks/lookup.ts';
+import { Publisher } from './tasks/publisher.ts';
+import { SettleById } from './tasks/settle-by-id.ts';
+import { TaskWatch } from './tasks/watch.ts';
+
+/**
+ * The only way from a front end to the broker. A front end authenticates each call, and gets a {@link Client} that is
+ * bound to the caller.
+ *
+ * Create the API before the broker starts, because the constructor registers the RPCs that other brokers call.
+ */
+export class Api {
+  private readonly access: AccessControl;
+  private readonly broker: Broker;
+  private readonly services: ClientServices;
+
+  constructor(options: ApiOptions) {
+    this.access = options.access;
+    this.broker = options.broker;
+    this.services = createServices(options);
+  }
+
+  /**
+   * Authenticates a call. `done` is called synchronously unless a JWT must be verified. The error is `unauthenticated`
+   * or, for the namespace that the call names, `permission` or `invalid`.
+   */
+  authenticate(call: CallInfo, done: Done<Client>): void {
+    this.access.authenticate(call, (error, caller) => {
+      if (error) done(error, undefined);
+      else done(undefined, new Client(this.services, caller));
+    });
+  }
+
+  /** Calls `listener` now and after each change of the broker's phase, with whether the broker accepts tasks. */
+  watchReadiness(listener: (isReady: boolean) => void): void {
+    listener(this.broker.phase === 'ready');
+    this.broker.watch((phase) => listener(phase === 'ready'));
+  }
+}
+
+/** The dependencies of an {@link Api}. */
+export interface ApiOptions {
+  readonly broker: Broker;
+  readonly access: AccessControl;
+  readonly status: BrokerStatus;
+  readonly namespaceQuotas: NamespaceQuotas;
+  readonly latencies: RecentLatencies;
+  readonly limits: QuotaLimits;
+  readonly settings: SessionSettings;
+  /** The kind of log: `memory`, `file` or `jetstream`. */
+  readonly logKind: string;
+  readonly pod: PodOptions;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+}
+
+function createServices(options: ApiOptions): ClientServices {
+  const { broker, clock, random, logger, status, settings } = options;
+  const quotas = new Quotas(options);
+  const publisher = new Publisher(broker, quotas);
+  const lookup = new TaskLookup(broker, clock);
+  const subscriptions = new Subscriptions({ broker, clock, random, logger, quotas });
+  const shards = new ShardViews(broker, status);
+  return {
+    publisher,
+    lookup,
+    subscriptions,
+    sessions: new SessionAcceptor({ broker, clock, random, settings, quotas, publisher, lookup }),
+    backpressure: new Backpressure(broker, clock),
+    taskList: new TaskList(broker, clock),
+    watch: new TaskWatch(broker),
+    settleById: new SettleById({ broker, clock, taskBytes: settings.taskBytes, subscriptions }),
+    cluster: new ClusterInfo(broker, status, options.logKind),
+    admin: {
+      broker,
+      shards,
+      mailboxes: new MailboxList(broker, clock),
+      agents: new AgentList(broker),
+      stats: new Stats({ ...options, shards }),
+      bulk: new BulkOperations(broker, clock),
+      pod: new PodDrain({ broker, status, ...options.pod }),
+    },
+  };
+}

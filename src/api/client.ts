@@ -1,0 +1,146 @@
+import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../auth/access-control.ts';
+import { promised } from '../std/done.ts';
+import { HubError } from '../std/errors.ts';
+import type { ProgressReport, ResultReport } from '../wire/eventbus/reports.ts';
+import type * as pb from '../wire/gen/agenthub/v1/broker_pb.ts';
+import { CancelTaskResponseSchema } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import type { CancelOutcome } from '../wire/gen/agenthub/v1/session_pb.ts';
+import type { AdminServices } from './admin/admin.ts';
+import { AdminClient } from './admin/admin.ts';
+import type { ClusterInfo } from './admin/cluster-info.ts';
+import type { SessionAcceptor } from './sessions/acceptor.ts';
+import type { Backpressure, PausableTransport, SessionStream } from './sessions/backpressure.ts';
+import type { StreamSink } from './sessions/subscription.ts';
+import type { SubscriptionRequest, Subscriptions } from './sessions/subscriptions.ts';
+import type { TaskList } from './tasks/list.ts';
+import type { TaskLookup } from './tasks/lookup.ts';
+import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
+import type { SettleById } from './tasks/settle-by-id.ts';
+import type { TaskWatch } from './tasks/watch.ts';
+
+/**
+ * The broker as one caller may use it. Every method authorizes the caller, charges its quotas and audits refusals.
+ * Names in requests, responses and errors are relative to the caller's namespace. All errors are HubErrors.
+ */
+export class Client {
+  readonly #services: ClientServices;
+  readonly #caller: Caller;
+
+  constructor(services: ClientServices, caller: Caller) {
+    this.#services = services;
+    this.#caller = caller;
+  }
+
+  /** The administrative operations. */
+  get admin(): AdminClient {
+    return new AdminClient(this.#services.admin, this.#caller);
+  }
+
+  /**
+   * Publishes a batch, and calls `done` when every task is durable or refused. The batch must not change until then.
+   *
+   * @throws HubError `precondition` if the log can't provide the durability that the batch requires.
+   */
+  publish(batch: Batch, done: (outcome: PublishOutcome) => void): void {
+    this.#services.publisher.publish(this.#caller, batch, done);
+  }
+
+  /** Accepts a connection whose first frame opens or resumes a session. */
+  openSession(transport: PausableTransport): SessionStream {
+    const { sessions, backpressure } = this.#services;
+    return backpressure.apply(sessions.accept(transport, this.#caller), transport);
+  }
+
+  /** Sends copies of tasks, results or progress to `sink` until it closes. For protocols without acknowledgements. */
+  subscribe(request: SubscriptionRequest, sink: StreamSink): void {
+    try {
+      this.#services.subscriptions.open(request, this.#caller, sink);
+    } catch (error) {
+      throw this.#caller.names.error(error);
+    }
+  }
+
+  /** Returns one task. Rejects with `not_found` if there is none that the caller may see. */
+  getTask(request: pb.GetTaskRequest): Promise<pb.GetTaskResponse> {
+    return this.#caller.names.call(request, async (qualified) => {
+      const response = await promised<pb.GetTaskResponse>((done) =>
+        this.#services.lookup.get(qualified, this.#caller, done),
+      );
+      if (!response.task) throw taskNotFound(qualified);
+      return response;
+    });
+  }
+
+  /** Returns one page of tasks. */
+  listTasks(request: pb.ListTasksRequest): Promise<pb.ListTasksResponse> {
+    return this.#caller.names.call(request, (qualified) =>
+      promised<pb.ListTasksResponse>((done) => this.#services.taskList.list(qualified, this.#caller, done)),
+    );
+  }
+
+  /** Cancels a task that the caller has requested, or whose mailbox the caller may manage. */
+  cancelTask(request: pb.CancelTaskRequest): Promise<pb.CancelTaskResponse> {
+    return this.#caller.names.call(request, async (qualified) => {
+      const outcome = await promised<CancelOutcome>((done) =>
+        this.#services.lookup.cancel(qualified, this.#caller, done),
+      );
+      return create(CancelTaskResponseSchema, { outcome });
+    });
+  }
+
+  /** Returns the task events of a mailbox after the request's cursor. */
+  watchTasks(request: pb.WatchTasksRequest): Promise<pb.WatchTasksResponse> {
+    return this.#caller.names.call(request, (qualified) =>
+      this.#services.watch.read(qualified, this.#caller),
+    );
+  }
+
+  /** Settles a task by its id instead of a lease. Resolves with false if the task has already ended differently. */
+  settleById(report: ResultReport): Promise<boolean> {
+    return this.#services.settleById.result(report, this.#caller).catch((error) => this.#rethrow(error));
+  }
+
+  /** Reports the progress of a task by its id instead of a lease. */
+  progressById(report: ProgressReport): Promise<void> {
+    return this.#services.settleById.progress(report, this.#caller).catch((error) => this.#rethrow(error));
+  }
+
+  /** Returns the shard and the owner of a mailbox. */
+  locate(request: pb.LocateRequest): Promise<pb.LocateResponse> {
+    return this.#caller.names.call(request, ({ mailbox }) =>
+      this.#services.cluster.locate(mailbox, this.#caller),
+    );
+  }
+
+  /** Describes the log and the brokers of the cluster. */
+  describeCluster(request: pb.DescribeClusterRequest): Promise<pb.DescribeClusterResponse> {
+    return this.#caller.names.call(request, () => this.#services.cluster.describe(this.#caller));
+  }
+
+  #rethrow(error: unknown): never {
+    throw this.#caller.names.error(error);
+  }
+}
+
+/** What all clients of a broker share. */
+export interface ClientServices {
+  readonly publisher: Publisher;
+  readonly sessions: SessionAcceptor;
+  readonly backpressure: Backpressure;
+  readonly subscriptions: Subscriptions;
+  readonly lookup: TaskLookup;
+  readonly taskList: TaskList;
+  readonly watch: TaskWatch;
+  readonly settleById: SettleById;
+  readonly cluster: ClusterInfo;
+  readonly admin: AdminServices;
+}
+
+function taskNotFound({ taskId, mailbox }: pb.GetTaskRequest): HubError {
+  const task =
+    mailbox === ''
+      ? `unfinished task ${taskId}; if it has ended, name its mailbox`
+      : `task ${taskId} in ${mailbox}`;
+  return new HubError('not_found', `there is no ${task}`);
+}

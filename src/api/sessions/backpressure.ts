@@ -1,0 +1,61 @@
+import type { Broker } from '../../broker/broker.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
+import { CONGESTED_BYTES } from '../quotas/quotas.ts';
+import type { Connection } from './acceptor.ts';
+import type { Transport } from './frame-sender.ts';
+
+const CHECK_MS = 5;
+
+/** Stops reading from connections that send faster than the broker or the log can process. */
+export class Backpressure {
+  private readonly broker: Broker;
+  private readonly clock: Clock;
+  private readonly paused = new Map<Connection, PausableTransport>();
+  /** One timer for all paused connections, of which there may be thousands. */
+  private timer: Timer | undefined;
+
+  constructor(broker: Broker, clock: Clock) {
+    this.broker = broker;
+    this.clock = clock;
+  }
+
+  /** Wraps a connection, so that its transport is paused while the connection is overloaded. */
+  apply(connection: Connection, transport: PausableTransport): SessionStream {
+    return {
+      receive: (frame) => {
+        connection.receive(frame);
+        if (!this.isOverloaded(connection, CONGESTED_BYTES)) return;
+        transport.pause();
+        this.paused.set(connection, transport);
+        this.scheduleCheck();
+      },
+      drained: () => connection.drained(),
+      gone: () => connection.gone(),
+    };
+  }
+
+  private isOverloaded(connection: Connection, maxWaitingBytes: number): boolean {
+    return connection.behind || (connection.publishes && this.broker.ingress.waitingBytes > maxWaitingBytes);
+  }
+
+  private scheduleCheck(): void {
+    this.timer ??= this.clock.after(CHECK_MS, () => {
+      this.timer = undefined;
+      for (const [connection, transport] of this.paused) {
+        if (this.isOverloaded(connection, CONGESTED_BYTES / 2)) continue;
+        this.paused.delete(connection);
+        transport.resume();
+      }
+      if (this.paused.size > 0) this.scheduleCheck();
+    });
+  }
+}
+
+/** A transport that can stop reading frames from its client. */
+export interface PausableTransport extends Transport {
+  pause(): void;
+  resume(): void;
+}
+
+/** Where a front end reports the events of a session's transport. */
+export type SessionStream = Pick<Connection, 'receive' | 'drained' | 'gone'>;

@@ -1,0 +1,151 @@
+import { create } from '@bufbuild/protobuf';
+import type { Caller } from '../../auth/access-control.ts';
+import type { Broker } from '../../broker/broker.ts';
+import { checkAgentId, checkMailbox, replyMailbox } from '../../core/mailbox-name.ts';
+import type { Clock, Random } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import type { Logger } from '../../std/logger.ts';
+import type { Progress } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import type { Quotas } from '../quotas/quotas.ts';
+import { requireReady } from './readiness.ts';
+import type { StreamSink, Translate } from './subscription.ts';
+import { Subscription } from './subscription.ts';
+
+const NO_FILTER: ReadonlySet<string> = new Set();
+
+/** Opens the subscriptions of protocols without acknowledgements. */
+export class Subscriptions {
+  private readonly options: SubscriptionsOptions;
+  private readonly resultSubscriptions = new Map<Subscription, ResultsRequest>();
+
+  constructor(options: SubscriptionsOptions) {
+    this.options = options;
+  }
+
+  /** Subscribes `sink` until it closes. @throws HubError `invalid`, `permission`, `exhausted` or `unavailable`. */
+  open(request: SubscriptionRequest, caller: Caller, sink: StreamSink): void {
+    requireReady(this.options.broker);
+    checkAgent(request);
+    const agent = caller.names.qualify(request.agent, request.agentField);
+    const subscribe = (closed: () => void): Subscription =>
+      this.register(request, agent, caller, sink, closed);
+    switch (request.kind) {
+      case 'tasks': {
+        const filter = { agent, types: request.types, taskIds: NO_FILTER };
+        return subscribe(() => {}).attach(agent, filter, request.translate);
+      }
+      case 'results': {
+        const subscription = subscribe(() => this.resultSubscriptions.delete(subscription));
+        this.resultSubscriptions.set(subscription, request);
+        const filter = { agent, types: NO_FILTER, taskIds: request.taskIds };
+        return subscription.attach(replyMailbox(agent), filter, request.translate);
+      }
+      case 'progress': {
+        const subscription = subscribe(() => stopListening());
+        const stopListening = this.options.broker.progress.listen(agent, (progress) => {
+          if (!matches(request.taskIds, progress.taskId ?? '')) return;
+          this.offer(subscription, request.translate(caller.names.leaving(create(ProgressSchema, progress))));
+        });
+      }
+    }
+  }
+
+  /**
+   * Offers the serialized `Result` of an unknown task to all result subscriptions of a namespace on this broker,
+   * because any of them may belong to the requester.
+   */
+  broadcastResult(namespace: string, taskId: string, result: Buffer): void {
+    for (const [subscription, { taskIds, translate }] of this.resultSubscriptions) {
+      if (subscription.namespace === namespace && matches(taskIds, taskId))
+        this.offer(subscription, translate(result, 0, result.length, this.options.clock.now()));
+    }
+  }
+
+  private offer(subscription: Subscription, message: Buffer): void {
+    if (!subscription.offer(message)) this.options.broker.metrics.copiesDropped.add();
+  }
+
+  private register(
+    { kind, protocol, agentField: field }: SubscriptionRequest,
+    agent: string,
+    caller: Caller,
+    sink: StreamSink,
+    closed: () => void,
+  ): Subscription {
+    const { broker, clock, random, logger, quotas } = this.options;
+    const hostsAgent = kind === 'tasks';
+    const action = { verb: hostsAgent ? 'read' : 'be', resource: agent } as const;
+    caller.require(action, field);
+    quotas.addSession(caller, false);
+    if (hostsAgent) quotas.addAgent(caller);
+    const id = random.token(8);
+    const subscription = new Subscription({
+      id,
+      client: `${protocol} ${kind}`,
+      tenant: quotas.namespaceOf(caller),
+      grant: { caller, action, field },
+      hostsAgent,
+      sink,
+      broker,
+      clock,
+      logger,
+      closed: () => {
+        closed();
+        broker.sessions.end(id);
+      },
+    });
+    broker.sessions.connect(subscription);
+    return subscription;
+  }
+}
+
+/** The dependencies of {@link Subscriptions}. */
+export interface SubscriptionsOptions {
+  readonly broker: Broker;
+  readonly quotas: Quotas;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+}
+
+/** What a subscription receives, and how each message is translated for its protocol. An empty filter matches all. */
+export type SubscriptionRequest = TasksRequest | ResultsRequest | ProgressRequest;
+
+interface CommonRequest {
+  /** The name of the protocol, as shown in the list of agents. */
+  readonly protocol: string;
+  /** For tasks, the addressed agent or capability; for results and progress, the requester. */
+  readonly agent: string;
+  /** The protocol's name for `agent`, for error messages. */
+  readonly agentField: string;
+}
+
+interface TasksRequest extends CommonRequest {
+  readonly kind: 'tasks';
+  readonly types: ReadonlySet<string>;
+  readonly translate: Translate;
+}
+
+interface ResultsRequest extends CommonRequest {
+  readonly kind: 'results';
+  readonly taskIds: ReadonlySet<string>;
+  readonly translate: Translate;
+}
+
+interface ProgressRequest extends CommonRequest {
+  readonly kind: 'progress';
+  readonly taskIds: ReadonlySet<string>;
+  readonly translate: (progress: Progress) => Buffer;
+}
+
+function checkAgent({ kind, agent, agentField: field }: SubscriptionRequest): void {
+  if (kind !== 'tasks') return checkAgentId(agent, field);
+  checkMailbox(agent, field);
+  if (agent === '*' || agent.startsWith('dead:') || agent.startsWith('reply:'))
+    throw new HubError('invalid', `${field} must be an agent or type:…, not ${agent}`, { field });
+}
+
+function matches(taskIds: ReadonlySet<string>, id: string): boolean {
+  return taskIds.size === 0 || taskIds.has(id);
+}

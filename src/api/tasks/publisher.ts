@@ -1,0 +1,123 @@
+import type { Caller } from '../../auth/access-control.ts';
+import type { Permissions } from '../../auth/policy/permissions.ts';
+import type { Broker } from '../../broker/broker.ts';
+import type { Refused } from '../../broker/ingress/batch-ack.ts';
+import { BatchAck } from '../../broker/ingress/batch-ack.ts';
+import type { CallMetadata, PublishContext } from '../../broker/ingress/ingress.ts';
+import type { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
+import type { Ranges } from '../../wire/native/client-frame.ts';
+import type { Quotas } from '../quotas/quotas.ts';
+import { durabilityOf, durabilityRefusal } from './durability.ts';
+
+/** Publishes batches for all front ends, with the caller's permissions, namespace and quotas. */
+export class Publisher {
+  private readonly broker: Broker;
+  private readonly quotas: Quotas;
+
+  constructor(broker: Broker, quotas: Quotas) {
+    this.broker = broker;
+    this.quotas = quotas;
+  }
+
+  /**
+   * Publishes a batch that arrived in a call of its own, when the fair queue gets to the caller's namespace.
+   *
+   * @throws HubError `precondition` if the log can't provide the durability that the batch requires.
+   */
+  publish(caller: Caller, batch: Batch, done: (outcome: PublishOutcome) => void): void {
+    const refusal = durabilityRefusal(this.broker.log, batch.durability);
+    if (refusal) throw refusal;
+    const append = this.prepare(caller, caller.permissions, batch, NO_SESSION, done);
+    this.quotas.fairQueue.run(this.quotas.namespaceOf(caller), batch.tasks.bytes, append);
+  }
+
+  /**
+   * Publishes a batch of a session at once, because its frame has already passed the fair queue. A durability that the
+   * log can't provide refuses each task, and does not end the session.
+   */
+  publishInSession(
+    { caller, permissions }: { readonly caller: Caller; readonly permissions: Permissions },
+    batch: Batch,
+    session: SessionContext,
+    done: (outcome: PublishOutcome) => void,
+  ): void {
+    const { log } = this.broker;
+    const error = durabilityRefusal(log, batch.durability);
+    if (!error) return this.prepare(caller, permissions, batch, session, done)();
+    const refused = Array.from({ length: batch.tasks.count }, (_, index) => ({ index, error }));
+    done({ durability: durabilityOf(log.durability), refused, details: undefined });
+  }
+
+  /** Charges the batch to the principal, and returns the function that passes the batch to the ingress. */
+  private prepare(
+    caller: Caller,
+    permissions: Permissions,
+    { bytes, tasks, checked, metadata }: Batch,
+    { origin, reads, traffic }: SessionContext,
+    done: (outcome: PublishOutcome) => void,
+  ): () => void {
+    const { names } = caller;
+    const reservation = this.quotas.reserveBytes(caller, tasks.bytes);
+    let details: AckDetails | undefined;
+    const ticket = new BatchAck(tasks.count, ({ refused }) => {
+      reservation.release();
+      done({
+        durability: durabilityOf(this.broker.log.durability),
+        refused: refused.map(({ index, error }) => ({ index, error: names.error(error) })),
+        details,
+      });
+    });
+    const context: PublishContext = {
+      namespace: names.namespace,
+      guard: caller.guard(permissions),
+      refusal: reservation.refusal,
+      carried: metadata,
+      origin,
+      reads,
+      traffic,
+      ticket,
+      assigned: (index, id) => ((details ??= {}).assigned ??= []).push({ index, id }),
+      recipients: (index, count) => ((details ??= {}).recipients ??= []).push({ index, count }),
+      duplicates: checked && {
+        isChecked: (index) => checked.has(index),
+        report: (index, isDuplicate) =>
+          ((details ??= {})[isDuplicate ? 'duplicates' : 'created'] ??= []).push(index),
+      },
+    };
+    return () => this.quotas.namespaceOf(caller).intake.publish(bytes, tasks, context);
+  }
+}
+
+/** Serialized `agenthub.v1.Task` messages that are published together. */
+export interface Batch {
+  readonly bytes: Uint8Array;
+  /** The position of each task in `bytes`. */
+  readonly tasks: Ranges;
+  /** The minimum `agenthub.v1.Durability`; 0 accepts any. */
+  readonly durability: number;
+  /** The indexes of the tasks for which the publisher wants to know whether they are duplicates. */
+  readonly checked?: ReadonlySet<number> | undefined;
+  /** The headers of the call, which may carry a trace context. */
+  readonly metadata?: CallMetadata | undefined;
+}
+
+/** The outcome of a {@link Batch}. All tasks that are not listed in `refused` are durable. */
+export interface PublishOutcome {
+  readonly durability: Durability;
+  readonly refused: readonly Refused[];
+  /** `undefined` if all of its lists would be empty. */
+  readonly details: AckDetails | undefined;
+}
+
+/** The fields of a `PublishAck` that describe accepted tasks. */
+interface AckDetails {
+  assigned?: { index: number; id: string }[];
+  recipients?: { index: number; count: number }[];
+  duplicates?: number[];
+  created?: number[];
+}
+
+/** What the ingress needs to know about the session that publishes. */
+export type SessionContext = Pick<PublishContext, 'origin' | 'reads' | 'traffic'>;
+
+const NO_SESSION: SessionContext = { origin: '' };
