@@ -37,7 +37,7 @@ import (
 
 func echo(_ context.Context, task *Task) (any, error) { return task.Payload, nil }
 
-// until waits for what another goroutine does.
+// until waits for a condition that another goroutine makes true.
 func until(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); !is(); time.Sleep(time.Millisecond) {
@@ -47,7 +47,7 @@ func until(t *testing.T, what string, is func() bool) {
 	}
 }
 
-func TestResultAndProgressReachWhoAsked(t *testing.T) {
+func TestResultAndProgressReachTheRequester(t *testing.T) {
 	counter, author := connectAgent(t, address, "counter"), connectAgent(t, address, "author")
 	startWorker(t, counter, "type:count-words", func(_ context.Context, task *Task) (any, error) {
 		task.Progress(50, "counting", map[string]int{"so far": 1})
@@ -70,7 +70,7 @@ func TestResultAndProgressReachWhoAsked(t *testing.T) {
 	}
 }
 
-func TestDecodeReadsWhatWasGiven(t *testing.T) {
+func TestDecodeReturnsThePublishedValue(t *testing.T) {
 	client := connectAgent(t, address, "reader")
 	startWorker(t, client, "reader", func(_ context.Context, task *Task) (any, error) {
 		var text string
@@ -109,7 +109,7 @@ func TestRequestAndHandlerOutliveKilledBroker(t *testing.T) {
 	}
 }
 
-func TestWhatIsSaidWithoutBrokerIsDoneWhenItIsBack(t *testing.T) {
+func TestCallsDuringAnOutageCompleteAfterTheReconnect(t *testing.T) {
 	b := startBroker(t)
 	client := connectAgent(t, b.address, "ann")
 	finish := make(chan bool)
@@ -139,7 +139,7 @@ func TestWhatIsSaidWithoutBrokerIsDoneWhenItIsBack(t *testing.T) {
 	asking.Wait()
 }
 
-func TestCutConnectionsLoseAndDoubleNothing(t *testing.T) {
+func TestCutConnectionsLoseAndDuplicateNoTask(t *testing.T) {
 	network := startProxy(t, address)
 	client := connectAgent(t, network.address, "cut")
 	var mu sync.Mutex
@@ -189,7 +189,7 @@ func TestDeadConnectionIsNoticed(t *testing.T) {
 	}
 }
 
-func TestErrorsOfHandlers(t *testing.T) {
+func TestHandlerErrorsDecideAboutRetries(t *testing.T) {
 	client := connectAgent(t, address, "faulty")
 	later := make(chan bool, 1)
 	later <- true
@@ -237,7 +237,7 @@ func TestErrorsOfHandlers(t *testing.T) {
 	}
 }
 
-func TestFailureOfAnotherAgentIsFinal(t *testing.T) {
+func TestFailureOfASubTaskIsPermanent(t *testing.T) {
 	client := connectAgent(t, address, "outer")
 	startWorker(t, client, "type:inner", func(context.Context, *Task) (any, error) {
 		return nil, Permanent(errors.New("no idea"))
@@ -270,7 +270,7 @@ func TestCancelledRequestEndsItsHandler(t *testing.T) {
 	}
 }
 
-func TestRequestGivenUpWithoutBrokerIsCancelledWhenItIsBack(t *testing.T) {
+func TestRequestAbandonedDuringAnOutageIsCancelledAfterTheReconnect(t *testing.T) {
 	b := startBroker(t)
 	client := connectAgent(t, b.address, "hasty")
 	startWorker(t, client, "type:greet", echo, nil)
@@ -337,7 +337,7 @@ func TestEachTaskOfBatchHasItsOutcome(t *testing.T) {
 	}
 }
 
-func TestBrokerThatLosesTasksIsGivenNone(t *testing.T) {
+func TestUnavailableDurabilityIsRefused(t *testing.T) {
 	b := startBroker(t, "--data-log", "memory")
 	client, err := Connect(t.Context(), b.address, &Options{Durability: DurabilityStored, Logger: quiet})
 	if err != nil {
@@ -350,7 +350,7 @@ func TestBrokerThatLosesTasksIsGivenNone(t *testing.T) {
 	}
 }
 
-func TestRefusedForWhileIsPublishedAgain(t *testing.T) {
+func TestTemporaryRefusalIsRetried(t *testing.T) {
 	b := startBroker(t, "--limits-mailbox-depth", "20")
 	client := connectAgent(t, b.address, "hasty")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -379,7 +379,7 @@ func TestRefusedForWhileIsPublishedAgain(t *testing.T) {
 	}
 }
 
-func TestTooLargeEndsNoConnection(t *testing.T) {
+func TestOversizedMessagesDoNotEndTheConnection(t *testing.T) {
 	b := startBroker(t, "--limits-task-bytes", "1KiB", "--grpc-max-message-bytes", "128KiB")
 	client := connectAgent(t, b.address, "wordy")
 	startWorker(t, client, "wordy", func(_ context.Context, task *Task) (any, error) {
@@ -400,7 +400,7 @@ func TestTooLargeEndsNoConnection(t *testing.T) {
 	}
 }
 
-func TestWorkFinishesOrHandsBack(t *testing.T) {
+func TestStoppedWorkerFinishesOrRequeuesItsTasks(t *testing.T) {
 	for _, grace := range []time.Duration{time.Minute, -1} {
 		t.Run(grace.String(), func(t *testing.T) {
 			first, asker := connectAgent(t, address, "first"), connectAgent(t, address, "asker")
@@ -473,7 +473,7 @@ func TestCloseEndsEverything(t *testing.T) {
 	until(t, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= before })
 }
 
-func TestKeptResultIsGivenAgain(t *testing.T) {
+func TestKeptResultIsReturnedAgain(t *testing.T) {
 	worker := connectAgent(t, address, "tool")
 	var calls atomic.Int32
 	startWorker(t, worker, "tool", func(_ context.Context, task *Task) (any, error) {
@@ -500,7 +500,7 @@ func TestKeptResultIsGivenAgain(t *testing.T) {
 	}
 }
 
-func TestResultThatWasThereBeforeIsFound(t *testing.T) {
+func TestRequestGetsAnEarlierResult(t *testing.T) {
 	worker := connectAgent(t, address, "early")
 	startWorker(t, worker, "early", echo, nil)
 	task := TaskInput{To: "early", ID: rand.Text(), Payload: "done", Requester: "late"}
@@ -516,7 +516,7 @@ func TestResultThatWasThereBeforeIsFound(t *testing.T) {
 	}
 }
 
-func TestRequestThatCanHaveNoResultEnds(t *testing.T) {
+func TestRequestFailsIfItsResultIsLost(t *testing.T) {
 	firstLookupDelay, resultGrace = 100*time.Millisecond, 500*time.Millisecond
 	t.Cleanup(func() { firstLookupDelay, resultGrace = 5*time.Second, 30*time.Second })
 
@@ -548,7 +548,7 @@ func TestRequestThatCanHaveNoResultEnds(t *testing.T) {
 	}
 }
 
-func TestResultsWaitForWhoCollectsThem(t *testing.T) {
+func TestResultsWaitForTheirReader(t *testing.T) {
 	client := connectAgent(t, address, "librarian")
 	startWorker(t, client, "type:index", echo, nil)
 	if _, err := client.Publish(t.Context(), TaskInput{To: "type:index", Payload: "chapter 1", Requester: "archive"}); err != nil {
@@ -571,7 +571,7 @@ func TestResultsWaitForWhoCollectsThem(t *testing.T) {
 	}
 }
 
-func TestWatchTellsWhatHappensWithAnyConnection(t *testing.T) {
+func TestWatchReportsEventsAcrossReconnects(t *testing.T) {
 	b := startBroker(t)
 	p := startProxy(t, b.address)
 	spy, asker := connectAgent(t, p.address, "spy"), connectAgent(t, b.address, "asker")
@@ -708,7 +708,7 @@ func TestTaskRepeats(t *testing.T) {
 	}
 }
 
-func TestTimeIsExtendedAndHangingHandlersHoldNobodyUp(t *testing.T) {
+func TestTimeLimitIsExtendedAndHungHandlersBlockNoOtherTask(t *testing.T) {
 	abortGrace = 10 * time.Millisecond
 	t.Cleanup(func() { abortGrace = 10 * time.Second })
 	client := connectAgent(t, address, "patient")
@@ -731,7 +731,7 @@ func TestTimeIsExtendedAndHangingHandlersHoldNobodyUp(t *testing.T) {
 	}
 }
 
-func TestWorkSaysWhyItWasRefused(t *testing.T) {
+func TestWorkReturnsTheRefusal(t *testing.T) {
 	client := connectAgent(t, address, "nosy")
 	err := client.Work(t.Context(), "dead:planner", echo, nil)
 	if refusal := (*Error)(nil); !errors.As(err, &refusal) || refusal.Code != codes.InvalidArgument {
@@ -792,11 +792,11 @@ func TestDrainingBrokerIsLeftAndFoundAgain(t *testing.T) {
 	mustRequest(t, client, TaskInput{To: "type:think"})
 }
 
-func TestSessionGoesOnWithNewTokenOverTLS(t *testing.T) {
+func TestSessionContinuesWithNewTokenOverTLS(t *testing.T) {
 	dir := t.TempDir()
 	tokens, cert, key := filepath.Join(dir, "tokens"), filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	write := func(path string, content []byte) {
-		// At once, as a kubelet does.
+		// Atomically, as a kubelet does.
 		err := os.WriteFile(path+".new", content, 0o600)
 		if err = cmp.Or(err, os.Rename(path+".new", path)); err != nil {
 			t.Fatal(err)
@@ -847,7 +847,7 @@ func TestSessionGoesOnWithNewTokenOverTLS(t *testing.T) {
 	}
 }
 
-func TestConnectTriesEachAddressAndSaysWhatIsWrong(t *testing.T) {
+func TestConnectTriesEachAddressAndReportsTheError(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -866,7 +866,7 @@ func TestConnectTriesEachAddressAndSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestProxyWithoutBrokerIsNoRefusal(t *testing.T) {
+func TestHTTPErrorFromProxyIsRetried(t *testing.T) {
 	var asked atomic.Int32
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -889,7 +889,7 @@ func TestProxyWithoutBrokerIsNoRefusal(t *testing.T) {
 	}
 }
 
-func TestLogSaysThatNobodyWorks(t *testing.T) {
+func TestRequestWithoutWorkerIsLogged(t *testing.T) {
 	firstLookupDelay = 10 * time.Millisecond
 	t.Cleanup(func() { firstLookupDelay = 5 * time.Second })
 	client, output := connectWithLog(t, address, "novice")
@@ -903,7 +903,7 @@ func TestLogSaysThatNobodyWorks(t *testing.T) {
 	client.Request(ctx, TaskInput{To: "summarize"}, nil)
 }
 
-// connectWithLog connects an agent, until the test ends, and gives what it logs.
+// connectWithLog connects an agent until the test ends, and returns its log lines.
 func connectWithLog(t *testing.T, address, agent string) (*Client, <-chan string) {
 	t.Helper()
 	output := make(lines, 100)
@@ -922,7 +922,7 @@ func (l lines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestThousandsWhoWaitLeaveTheBrokerTimeForTheirTasks(t *testing.T) {
+func TestConcurrentTaskLookupsAreLimited(t *testing.T) {
 	firstLookupDelay = time.Millisecond
 	t.Cleanup(func() { firstLookupDelay = 5 * time.Second })
 	idle := &idleBroker{}
@@ -948,7 +948,7 @@ func TestThousandsWhoWaitLeaveTheBrokerTimeForTheirTasks(t *testing.T) {
 	}
 }
 
-// idleBroker accepts all tasks, has none done, and counts who asks for them at the same time.
+// idleBroker accepts all tasks, completes none, and counts concurrent GetTask calls.
 type idleBroker struct {
 	pb.UnimplementedBrokerServer
 	now, most, questions atomic.Int32

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// address is that of a broker for all tests that need nothing special.
+// address is the address of the broker that tests share.
 var address string
 
 func TestMain(m *testing.M) {
@@ -36,12 +36,12 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-// broker is a real one, in a process of its own.
+// broker is a real broker in a child process.
 type broker struct {
 	dir     string
 	flags   []string
 	process *exec.Cmd
-	// Kills it when it is closed, also by the end of the tests.
+	// Closing this kills the broker, also when the test process exits.
 	life    io.Closer
 	address string
 }
@@ -112,7 +112,7 @@ func connectAgent(t *testing.T, address, agent string) *Client {
 	return client
 }
 
-// startWorker has a handler work until the test ends. Errors of Work fail the test.
+// startWorker runs a handler until the test ends. Errors of Work fail the test.
 func startWorker(t *testing.T, client *Client, mailbox string, handler Handler, options *WorkOptions) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -140,7 +140,7 @@ func mustRequest(t *testing.T, client *Client, task TaskInput) *Result {
 	return result
 }
 
-// proxy is a network that fails when a test wants it to.
+// proxy is a TCP proxy that injects network failures.
 type proxy struct {
 	address string
 	mu      sync.Mutex
@@ -211,7 +211,7 @@ func (p *proxy) cut() {
 	p.pairs = nil
 }
 
-// stall loses all that is sent on the current connections, which stay open.
+// stall drops all data on the current connections, which stay open.
 func (p *proxy) stall() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

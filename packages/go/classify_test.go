@@ -35,7 +35,7 @@ func circularError() error {
 	return inner.cause
 }
 
-func TestErrorsAreClassifiedByWhatIsInside(t *testing.T) {
+func TestWrappedAndGroupedErrorsAreClassified(t *testing.T) {
 	plain := errors.New("plain")
 	soon, late := RetryLater(time.Second, plain), RetryLater(time.Minute, plain)
 	failed := &TaskFailedError{&Result{Outcome: OutcomeFailed}}

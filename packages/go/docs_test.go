@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// programs are those that a document shows, compiled for the broker of the tests.
+// programs compiles the examples of a document for the shared test broker, and returns their paths.
 func programs(t *testing.T, document string) []string {
 	t.Helper()
 	text, err := os.ReadFile(document)
@@ -36,7 +36,7 @@ func programs(t *testing.T, document string) []string {
 	return paths
 }
 
-func TestReadmeShowsWhatWorks(t *testing.T) {
+func TestReadmeExampleWorks(t *testing.T) {
 	text, err := os.ReadFile("../../README.md")
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func TestReadmeShowsWhatWorks(t *testing.T) {
 	}
 }
 
-func TestDocumentShowsWhatWorks(t *testing.T) {
+func TestManualExamplesWork(t *testing.T) {
 	shown := programs(t, "../../docs/go.md")
 	if len(shown) != 4 {
 		t.Fatalf("%d programs", len(shown))

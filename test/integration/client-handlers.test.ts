@@ -80,7 +80,7 @@ test('a publish under a used id says that it is a duplicate', async () => {
 });
 
 test.each(['web', 'other'])(
-  'a second asker named %s gets progress and the result while the first asker is connected',
+  'a second requester named %s gets progress and the result while the first is connected',
   async (agent) => {
     const broker = await start();
     const started = Promise.withResolvers<void>();

@@ -42,14 +42,14 @@ async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   return list;
 }
 
-/** Something that a test waits for, and then goes on. */
+/** A signal that a test can wait for. */
 function gate(): { promise: Promise<void>; open: () => void } {
   const { promise, resolve } = Promise.withResolvers<void>();
   return { promise, open: () => resolve() };
 }
 
-describe('asking and working', () => {
-  test('a request finds its worker, hears how far it is, and gets the answer', async () => {
+describe('requests and workers', () => {
+  test('a request reaches a worker, and receives progress and the result', async () => {
     const broker = await start();
     const worker = await hubOf(broker);
     await worker.work(
@@ -78,7 +78,7 @@ describe('asking and working', () => {
     expect(heard).toEqual([[50, 'thinking', { half: true }]]);
   });
 
-  test('many agents share a connection, and each gets its own', async () => {
+  test('many agents share a connection, and each gets only its own tasks', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
     const names = Array.from({ length: 100 }, (_, index) => `agent-${index}`);
@@ -87,7 +87,7 @@ describe('asking and working', () => {
     expect(results.map((result) => result.text())).toEqual(names.map((name) => `${name} did ${name}`));
   });
 
-  test('workers compete, within their concurrency, and none is done twice', async () => {
+  test('workers share tasks within their concurrency, and no task runs twice', async () => {
     const broker = await start();
     const seen: string[] = [];
     let most = 0;
@@ -114,7 +114,7 @@ describe('asking and working', () => {
     expect(most).toBeLessThanOrEqual(4);
   });
 
-  test('a listener gets copies of what the worker does', async () => {
+  test("a listener gets copies of a worker's tasks", async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
     const copies: string[] = [];
@@ -125,7 +125,7 @@ describe('asking and working', () => {
     expect(copies.sort()).toEqual(['a', 'b']);
   });
 
-  test('batches of raw bytes arrive in order, and are settled as fast', async () => {
+  test('batches of raw bytes arrive in order, and are settled in batches', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
     const total = 20_000;
@@ -156,7 +156,7 @@ describe('asking and working', () => {
     expect(await all(hub.listTasks({ mailbox: 'sink' }))).toEqual([]);
   });
 
-  test('what is undefined counts as not given, so that options can be passed on as they are', async () => {
+  test('an undefined option counts as omitted', async () => {
     const none = undefined;
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner', token: none, tls: none, logger: none });
@@ -175,7 +175,7 @@ describe('asking and working', () => {
     expect(await all(hub.listTasks({ mailbox: 'clerk', states: none, type: none }))).toEqual([]);
   });
 
-  test('results wait for a requester that was away, and are given once', async () => {
+  test('results wait for an offline requester, and are delivered once', async () => {
     const broker = await start({ session: { graceMs: '100ms' } });
     const worker = await hubOf(broker);
     const done = gate();
@@ -206,7 +206,7 @@ describe('asking and working', () => {
   });
 });
 
-test('results that nobody reads hold up no request, and reach who reads them later', async () => {
+test('unread results block no request, and reach a later reader', async () => {
   const broker = await start({ limits: { window: 8 } });
   const worker = await hubOf(broker);
   await worker.work('clerk', (task) => task.id);
@@ -220,8 +220,8 @@ test('results that nobody reads hold up no request, and reach who reads them lat
   expect([...read].sort()).toEqual(ids.sort());
 });
 
-describe('looking', () => {
-  test('lists all that is queued, page by page, in order of acceptance', async () => {
+describe('inspection', () => {
+  test('listTasks returns all queued tasks, page by page, in order of acceptance', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
     const ids = Array.from({ length: 250 }, (_, index) => `task-${index}`);
@@ -235,8 +235,8 @@ describe('looking', () => {
   });
 });
 
-describe('what does not go well', () => {
-  test('a task that fails for good says why, and is a dead letter', async () => {
+describe('failures and limits', () => {
+  test('a permanent failure has its reason, and becomes a dead letter', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner', logger: false });
     await hub.work('clerk', (task) => {
@@ -257,7 +257,7 @@ describe('what does not go well', () => {
     expect(dead.map(({ id }) => id).sort()).toEqual(['a', 'b']);
   });
 
-  test('a task whose worker is busy waits, and loses no attempt however often that is so', async () => {
+  test('RetryLater never uses an attempt', async () => {
     const hub = await hubOf(await start(), { agent: 'planner' });
     let busy = 3;
     await hub.work('clerk', (_task, { attempt }) => {
@@ -268,7 +268,7 @@ describe('what does not go well', () => {
     expect([result.json(), result.attempts]).toEqual([1, 1]);
   });
 
-  test('what a handler throws is seen on standard error, unless its program wants silence', async () => {
+  test("a handler's error is logged to standard error, unless logging is off", async () => {
     const seen = jest.spyOn(console, 'error').mockReturnValue();
     const broker = await start();
     const err = new PermanentError('no such form');
@@ -316,7 +316,7 @@ describe('what does not go well', () => {
     expect(await hub.cancel({ mailbox: 'slow', id: 'nobody knows' })).toBe('not_found');
   });
 
-  test('an aborted request takes its task along', async () => {
+  test('aborting a request cancels its task', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
     const controller = new AbortController();
@@ -330,7 +330,7 @@ describe('what does not go well', () => {
     expect(state).toBe('cancelled');
   });
 
-  test('a full mailbox is named, with when to try again; a publish that may wait does', async () => {
+  test('a full mailbox refuses with its limit and a delay, and a retrying publish waits', async () => {
     const broker = await start({ limits: { mailboxDepth: 2 } });
     const hub = await hubOf(broker, { agent: 'planner' });
     await hub.publish({ to: 'small' });
@@ -347,7 +347,7 @@ describe('what does not go well', () => {
     expect(await waits).toMatchObject({ id: 'patient' });
   });
 
-  test('a task or a result that is too large is refused, and the connection lives', async () => {
+  test('an oversized task or result is refused, and the connection stays open', async () => {
     const broker = await start({ limits: { taskBytes: '64KiB' } });
     const hub = await hubOf(broker, { agent: 'planner', logger: false });
     await expect(hub.publish({ to: 'x', payload: new Uint8Array(65_536) })).rejects.toMatchObject({
@@ -360,7 +360,7 @@ describe('what does not go well', () => {
     });
   });
 
-  test('a task that is not the JSON that its handler expects fails at once', async () => {
+  test('a task whose payload is not JSON fails permanently in json()', async () => {
     const hub = await hubOf(await start(), { agent: 'planner', logger: false });
     await hub.work('strict', (task) => task.json());
     await expect(hub.request({ to: 'strict', payload: 'Hello' })).rejects.toMatchObject({
@@ -368,7 +368,7 @@ describe('what does not go well', () => {
     });
   });
 
-  test('attempts do not multiply when a handler asks another agent, whose attempts are used up', async () => {
+  test('attempts do not multiply when a sub-task has used up its own', async () => {
     const broker = await start({ delivery: { backoffInitialMs: '1ms' } });
     const hub = await hubOf(broker, { agent: 'planner', logger: false });
     let attempts = 0;
@@ -383,7 +383,7 @@ describe('what does not go well', () => {
     expect(attempts).toBe(3);
   });
 
-  test('a request that ends because nobody would take its task says so', async () => {
+  test('the timeout of a request says that no worker takes its task', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
     const late = (type: string) => hub.request({ capability: 'paint', type }, { timeoutMs: 50 });
@@ -398,7 +398,7 @@ describe('what does not go well', () => {
     await expect(late('water')).rejects.toThrow('had no result within 50 ms; its task');
   });
 
-  test('that only listeners have got says so when it is late', async () => {
+  test('the timeout of a request says that only listeners have received its task', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
     const heard = gate();
@@ -411,7 +411,7 @@ describe('what does not go well', () => {
     });
   });
 
-  test('a task that its log can never hold is refused at once, and the largest it can hold are not', async () => {
+  test('a task that can never fit into the log is refused at once, and the largest that fit are accepted', async () => {
     const broker = await start({ data: { log: 'file', maxBytes: '2MiB' } });
     const hub = await hubOf(broker, { agent: 'planner', publishTimeoutMs: Infinity });
     await expect(hub.publish({ to: 'x', payload: new Uint8Array(2 ** 21) })).rejects.toMatchObject({
@@ -424,7 +424,7 @@ describe('what does not go well', () => {
     }
   });
 
-  test('results for another program reach it while their publisher lives', async () => {
+  test('results for another program reach it while their publisher is connected', async () => {
     const broker = await start();
     const publisher = await hubOf(broker, { agent: 'clerk' });
     const collector = await hubOf(broker, { agent: 'librarian' });
@@ -436,7 +436,7 @@ describe('what does not go well', () => {
     expect(publisher.state).toBe('connected');
   });
 
-  test('a durability that the broker does not have is refused', async () => {
+  test("a durability that the broker can't provide is refused", async () => {
     const broker = await start();
     const hub = await hubOf(broker);
     await expect(hub.publish({ to: 'x' }, { durability: 'synced' })).rejects.toMatchObject({
@@ -445,15 +445,15 @@ describe('what does not go well', () => {
     expect(await hub.publish({ to: 'x' }, { durability: 'memory' })).toMatchObject({ durability: 'memory' });
   });
 
-  test('without the token the door stays shut', async () => {
+  test('a client without the token is refused', async () => {
     const broker = await start({ auth: { tokens: ['a-token-for-agents'] } });
     await expect(hubOf(broker, { token: 'another' })).rejects.toMatchObject({ code: 'unauthenticated' });
-    // As it is read from a file.
+    // With a line break, as read from a file.
     const hub = await hubOf(broker, { token: () => 'a-token-for-agents\n' });
     expect(await hub.publish({ to: 'x' })).toMatchObject({ mailbox: 'x' });
   });
 
-  test('over TLS only who has the right certificate is believed', async () => {
+  test('over TLS the client trusts only a broker with the right certificate', async () => {
     const files = await start();
     const [certFile, keyFile] = [join(files.dir, 'cert.pem'), join(files.dir, 'key.pem')];
     writeFileSync(certFile, CERTIFICATE);
@@ -467,8 +467,8 @@ describe('what does not go well', () => {
   });
 });
 
-describe('when the connection breaks', () => {
-  test('a worker keeps its task, finishes it on the next connection, and nobody does it again', async () => {
+describe('connection failures', () => {
+  test('a worker keeps its task across a reconnect, and the task runs once', async () => {
     const broker = await start();
     const proxy = await proxyOf(broker);
     const states: string[] = [];
@@ -497,7 +497,7 @@ describe('when the connection breaks', () => {
     expect(states).toEqual(['connected', 'reconnecting', 'connected']);
   });
 
-  test('for longer than the grace period, a worker goes on with a task that nobody else has got', async () => {
+  test('after an outage longer than the grace period, a worker continues a task that was not redelivered', async () => {
     const broker = await start({ session: { graceMs: '50ms' } });
     const proxy = await proxyOf(broker);
     const worker = await hubAt(proxy.address);
@@ -523,7 +523,7 @@ describe('when the connection breaks', () => {
     expect(signals).toHaveLength(1);
   });
 
-  test('whatever is published meanwhile arrives once, in order', async () => {
+  test('tasks that are published during an outage arrive once, in order', async () => {
     const broker = await start();
     const proxy = await proxyOf(broker);
     const hub = await hubAt(proxy.address, { agent: 'planner' });
@@ -546,7 +546,7 @@ describe('when the connection breaks', () => {
     expect(got).toEqual(Array.from({ length: 200 }, (_, index) => index));
   });
 
-  test('without a word, it is noticed by its silence', async () => {
+  test('a silent connection is detected by missed heartbeats', async () => {
     const broker = await start({ session: { heartbeatMs: '100ms', timeoutMs: '10s' } });
     const proxy = await proxyOf(broker);
     const states: string[] = [];
@@ -559,7 +559,7 @@ describe('when the connection breaks', () => {
     expect(await hub.publish({ to: 'x' })).toMatchObject({ mailbox: 'x' });
   });
 
-  test('a broker that restarts is come back to: every task is done once, every result arrives', async () => {
+  test('after a broker restart, every task runs once and every result arrives', async () => {
     const port = await freePort();
     const broker = await start({ data: { log: 'file', sync: 'none' }, grpc: { port } });
     const worker = await hubOf(broker);
@@ -583,8 +583,8 @@ describe('when the connection breaks', () => {
   });
 });
 
-describe('a worker that closes', () => {
-  test('finishes what runs, and leaves the rest to others', async () => {
+describe('closing a worker', () => {
+  test('a closing worker finishes its running tasks, and leaves the rest to other workers', async () => {
     const broker = await start();
     const first = await hubOf(broker);
     const begun = gate();

@@ -24,14 +24,14 @@ const DOWNLOAD_MS = 300_000;
 const python = await preparePython();
 const { start } = brokers();
 
-describe('agents in Python', () => {
-  test('speak the event bus and the native session', async () => {
+describe('the Python SDK', () => {
+  test('the example agents use the event bus and the native session', async () => {
     const broker = await start();
     const said = await python.run('examples/python/agent.py', `127.0.0.1:${broker.embedded.grpcPort}`);
     expect(said).toBe('event bus: HELLO FROM PYTHON\nnative session: 4 words\n');
   });
 
-  test('do what their document shows', async () => {
+  test('the examples in docs/python.md work', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const shown = readFileSync('docs/python.md', 'utf8').matchAll(/```python\n(.*?)```/gs);
     const programs = [...shown].map(([, program]) => program!.replace('localhost:50051', address));
@@ -52,7 +52,7 @@ describe('agents in Python', () => {
   });
 
   test(
-    'can import the package from its wheel, which has the version of the broker, and do what the README shows',
+    "the wheel has the broker's version, and runs the example in the README",
     async () => {
       const folder = mkdtempSync(join(tmpdir(), 'agenthub-wheel-'));
       const build = ['-m', 'pip', 'wheel', '--quiet', '--no-deps', '--wheel-dir', folder, 'packages/python'];
@@ -66,7 +66,7 @@ describe('agents in Python', () => {
       const hub = await connect({ address, agent: 'reader' });
       await hub.work({ capability: 'summarize' }, (task) => ({ summary: task.text().split('. ')[0] }));
       const [, example = ''] = /^```python\n([\s\S]*?)^```/m.exec(readFileSync('README.md', 'utf8')) ?? [];
-      // Found before what is installed.
+      // Takes precedence over the installed package.
       const found = `import sys; sys.path.insert(0, "${join(folder, wheel)}")\n`;
       const { stdout } = await python.evaluate(found + example.replace('localhost:50051', address));
       expect(stdout).toBe("{'summary': 'Agents send each other tasks.'}\n");
@@ -76,7 +76,7 @@ describe('agents in Python', () => {
     DOWNLOAD_MS,
   );
 
-  test('keep their tasks through cut connections, publish once, hear of a cancel, and fail what they can not do', async () => {
+  test('a worker keeps its tasks across reconnects, publishes once, sees a cancellation, and reports failures', async () => {
     const { grpcPort } = (await start()).embedded;
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'asker' });
@@ -111,13 +111,13 @@ describe('agents in Python', () => {
       'aborted',
       'end',
     ];
-    // Both of the last ones are said by threads of their own.
+    // The last two lines are printed by separate threads.
     expect((await worker).trimEnd().split('\n').sort()).toEqual(orders.sort());
     await hub.close();
     await proxy.close();
   });
 
-  test('go on with a task that nobody else has got after a break that was longer than the grace period', async () => {
+  test('after an outage longer than the grace period, a worker continues a task that was not redelivered', async () => {
     const { broker, embedded } = await start({ session: { graceMs: '50ms' } });
     const proxy = await startProxy(embedded.grpcPort);
     const hub = await connect({ address: `127.0.0.1:${embedded.grpcPort}`, agent: 'asker' });
@@ -138,7 +138,7 @@ describe('agents in Python', () => {
     await proxy.close();
   });
 
-  test('publish what they were told to before they end, and say what was refused', async () => {
+  test('pending publishes are sent before exit, and refusals are logged', async () => {
     const address = `127.0.0.1:${(await start({ limits: { taskBytes: '1KiB' } })).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const { stderr } = await python.evaluate(`
@@ -156,7 +156,7 @@ hub.publish("notebook", "a note")
     await hub.close();
   });
 
-  test('say that a fork needs a connection of its own, and do not keep it from ending', async () => {
+  test('a forked process is told to create its own Hub, and can exit', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import os
@@ -175,7 +175,7 @@ with Hub("${address}", "parent") as hub:
     expect(stdout).toBe('0\n');
   });
 
-  test('know the fields of a message from its type, and only those that there are', async () => {
+  test('a message has exactly the fields of its type', async () => {
     const { stdout } = await python.evaluate(`
 from agenthub import Message
 from agenthub.v1.broker_pb2 import TaskEvent
@@ -188,7 +188,7 @@ print(typed >= {"id", "executor", "percent"}, typed - there)
     expect(stdout).toBe('True set()\n');
   });
 
-  test('publish a batch that is larger than any message may be', async () => {
+  test('publish_batch accepts a batch above the message size limit', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 from agenthub import Hub, task
@@ -207,7 +207,7 @@ with Hub("${address}", "reader") as hub:
     await hub.close();
   });
 
-  test('may leave a task to another process, which says the same as a handler', async () => {
+  test('a handler can pass its task to another process, with the same results and errors', async () => {
     const { stdout } = await python.evaluate(`
 import pickle
 from agenthub import Message, PermanentError, RetryLater, TaskFailedError
@@ -225,7 +225,7 @@ for error in RetryLater(seconds=30), PermanentError("no such tool"), failed:
     ]);
   });
 
-  test('replace a handler when they name another one for the same mailbox', async () => {
+  test('a second work() for the same mailbox replaces the handler', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 from agenthub import Hub
@@ -239,7 +239,7 @@ with Hub("${address}", "notebook") as hub:
     expect(stdout).toBe("former\n{'current'}\n");
   });
 
-  test('do again and again what repeats, each time under another id', async () => {
+  test('a schedule runs repeatedly, each time with another id', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import queue
@@ -255,7 +255,7 @@ with Hub("${address}", "clock") as hub:
     expect(stdout).toBe('True True\n');
   });
 
-  test('watch what happens to the tasks of others, with and without asyncio, also if their connection is cut', async () => {
+  test('watch reports task events with and without asyncio, also across a reconnect', async () => {
     const { grpcPort } = (await start()).embedded;
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'reviewer' });
@@ -303,7 +303,7 @@ except Exception as error:
     await proxy.close();
   });
 
-  test('find the broker that is there, demand what it can do, work on some types, and cancel the rest', async () => {
+  test('a hub skips an unreachable address, requires a durability, filters by type, and cancels tasks', async () => {
     const port = (await start({ data: { log: 'memory' } })).embedded.grpcPort;
     const address = `127.0.0.1:${port}`;
     const down = await startProxy(port);
@@ -329,12 +329,12 @@ with Hub("${address}", durability="synced") as hub:
       "['reviewed text', 'seen film']",
       "['cancelled', 'too_late', 'not_found']",
       expect.stringContaining('mailbox'),
-      expect.stringContaining('"memory" at best'),
+      expect.stringContaining('durability of this broker is "memory"'),
       '',
     ]);
   });
 
-  test('hear that nobody works on what they ask for', async () => {
+  test('a request without a worker logs a warning', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import logging
@@ -351,7 +351,7 @@ with Hub("${address}", "novice") as hub:
     expect(stdout).toBe('a request is waiting, because there is no worker for summarize\n');
   });
 
-  test('hear at once of what could not work', async () => {
+  test('invalid arguments raise at once', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import datetime
@@ -396,7 +396,7 @@ attempt(hub.work, "novice", print)
     ]);
   });
 
-  test('are told to await a result if to wait for it would stop the loop that has to work on it', async () => {
+  test('result() raises instead of blocking the event loop of the async handlers', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import asyncio
@@ -420,7 +420,7 @@ asyncio.run(main())
     expect(stdout).toMatch(/^await the request: .*\nthought thought\n$/);
   });
 
-  test('never stop the loop that has to finish their work', async () => {
+  test('closing never blocks the event loop of the async handlers', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import asyncio
@@ -451,7 +451,7 @@ asyncio.run(main())
     expect(stdout).toMatch(/^`await hub.wait_closed\(\)`: .*\nthought\n$/);
   });
 
-  test('leave a task to others, as it was, if the loop that has to work on it has ended', async () => {
+  test('a task is requeued without using an attempt if its event loop has ended', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const worker = python.evaluate(`
 import asyncio
@@ -482,14 +482,14 @@ hub.close()
     await hub.close();
   });
 
-  test('outlive results, reports and batches that are too large', async () => {
+  test("oversized results, progress reports and batches don't end the session", async () => {
     const broker = await start({ limits: { taskBytes: '1KiB' }, grpc: { maxMessageBytes: '128KiB' } });
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.run('test/support/worker.py', address);
     const ask = (payload: string) => hub.request({ to: 'patient', payload, backoffMs: 1 });
 
-    // The broker refuses the one, and would end the connection because of the other.
+    // The broker refuses the first size, and would end the connection for the second.
     for (const bytes of [2_000, 200_000]) {
       await expect(ask(`answer with ${bytes} bytes`)).rejects.toMatchObject({
         message: expect.stringContaining('limits.taskBytes'),
@@ -503,7 +503,7 @@ hub.close()
     await hub.close();
   });
 
-  test('trust who they are told to trust', async () => {
+  test('a hub trusts the CA that it is given', async () => {
     const dir = mkdtempSync(join(tmpdir(), 'agenthub-python-'));
     const [certFile, keyFile] = [join(dir, 'cert.pem'), join(dir, 'key.pem')];
     writeFileSync(certFile, CERTIFICATE);
@@ -522,7 +522,7 @@ with Hub("${address}", tls=trusted) as hub:
     rmSync(dir, { recursive: true });
   });
 
-  test('go on if their connection is dead, and nobody has said so', async () => {
+  test('a hub reconnects after a silent connection failure', async () => {
     const { grpcPort } = (await start({ session: { heartbeatMs: '500ms' } })).embedded;
     const proxy = await startProxy(grpcPort);
     const hub = await connect({ address: `127.0.0.1:${grpcPort}`, agent: 'asker' });
@@ -537,7 +537,7 @@ with Hub("${address}", tls=trusted) as hub:
     await proxy.close();
   });
 
-  test('outlive what handlers do, and end with them', async () => {
+  test('a worker survives whatever its handlers raise, and exits with them', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.run('test/support/worker.py', address);
@@ -555,7 +555,7 @@ with Hub("${address}", tls=trusted) as hub:
     await hub.close();
   });
 
-  test('ask: hear how far it is, what became of it, and cancel it', async () => {
+  test('requests receive progress and outcomes, and can be cancelled', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const former = await connect({ address, agent: 'planner' });
     await former.publish({ id: 'order-17', to: 'tool', payload: 'array' });
@@ -585,7 +585,7 @@ with Hub("${address}", tls=trusted) as hub:
     );
   });
 
-  test('wait for the end of their request, whatever an agent of the event bus says before', async () => {
+  test('a request ignores the interim results of an event bus agent', async () => {
     const broker = await start();
     const bus = new Program(broker);
     const tasks = await bus.tasks('old', ['chat']);
@@ -602,7 +602,7 @@ hub.close()
     expect((await answer).stdout).toBe('succeeded\n');
   });
 
-  test('say so if the result that they ask for was taken before, as it is given once', async () => {
+  test('a request fails if its result was already delivered', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'tool' });
     await hub.work('tool', () => 'done');
@@ -621,7 +621,7 @@ hub.close()
     await hub.close();
   });
 
-  test('get a kept result as often as they ask for it, also when it says that the task was given up, and do not remember each', async () => {
+  test('a kept result, including that of a dead letter, can be requested repeatedly with bounded memory', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'tool', logger: false });
     let done = 0;
@@ -645,7 +645,7 @@ for _ in range(2):
     await hub.close();
   });
 
-  test('look for many kept results with a few threads', async () => {
+  test('many kept results are looked up with a few threads', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import threading
@@ -669,7 +669,7 @@ with Hub("${address}", "asker") as hub:
     expect(stdout).toBe('True\n4950\n');
   });
 
-  test('use their threads again, as to start one for each task takes long, and end them when they are idle', async () => {
+  test('handler threads are reused, and end when they are idle', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import threading
@@ -686,7 +686,7 @@ while any("_work" in thread.name for thread in threading.enumerate()):
     expect(stdout).toBe('True\n');
   });
 
-  test('cancel a task also if its result is kept', async () => {
+  test('cancel ends a task whose result is kept', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 from agenthub import Hub, TaskFailedError
@@ -707,7 +707,7 @@ with Hub("${address}", "chooser") as hub:
     );
   });
 
-  test('can tell why the broker refuses something', async () => {
+  test('a HubError has the details of the refusal', async () => {
     const { embedded } = await start({
       auth: { tokens: ['a-token-that-is-known'] },
       limits: { taskBytes: '1KiB' },
@@ -737,7 +737,7 @@ refused("a-token-that-is-not-known", "tool", "")
     ]);
   });
 
-  test('say at once what has gathered, as each message takes long, but no more than the broker takes', async () => {
+  test("queued batches are merged into frames, within the broker's limit", async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import queue
@@ -758,7 +758,7 @@ with Hub("${address}", "asker") as hub:
     expect(stdout).toBe('[3, 0, 1, 1, 2]\n');
   });
 
-  test('do not ask again when another agent has used up its attempts', async () => {
+  test('a handler is not retried when its sub-task has used up its attempts', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker', logger: false });
     await hub.work('inner', () => {
@@ -776,7 +776,7 @@ hub.close()
     expect(stdout).toMatch(/^1 .*no idea\n$/);
   });
 
-  test('get a result that was there long before they asked for it', async () => {
+  test('a request gets a result that arrived long before it was made', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     await hub.work('tool', () => 'done');
@@ -805,7 +805,7 @@ hub.close()
     expect(stdout).toBe("b'done'\n");
   });
 
-  test('are heard from also if it took them long to get a token', async () => {
+  test('a slow token function does not cause a heartbeat timeout', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import threading
@@ -824,7 +824,7 @@ hub.close()
     expect(stdout).toBe('');
   });
 
-  test('try again if a proxy has no broker behind it for a moment, and say so once', async () => {
+  test('a hub retries while a proxy has no backend, and logs that once', async () => {
     let asked = 0;
     const proxy = createServer((_request, response) => {
       asked++;
@@ -845,7 +845,7 @@ Hub("127.0.0.1:${(proxy.address() as AddressInfo).port}", "patient").wait()
     proxy.close();
   });
 
-  test('end with Ctrl-C as they do when they are closed', async () => {
+  test('Ctrl-C closes the hub gracefully', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import signal
@@ -867,7 +867,7 @@ print("ended")
     expect(stdout).toBe('ended\n');
   });
 
-  test('finish what they work on when they are closed', async () => {
+  test('close lets running handlers finish', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.run('test/support/worker.py', address);
@@ -878,7 +878,7 @@ print("ended")
     await hub.close();
   });
 
-  test('finish also what needs the results of others when they are closed', async () => {
+  test('close lets handlers finish that wait for sub-tasks', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     await hub.work('inner', async () => {
@@ -907,7 +907,7 @@ hub.wait()
     await hub.close();
   });
 
-  test('leave a task to others if they give it up because it was aborted: what they return is no result', async () => {
+  test('the return value of an aborted handler is discarded, and its task is redelivered', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.evaluate(`
@@ -933,7 +933,7 @@ hub.close(grace_s=1)
     await hub.close();
   });
 
-  test('cancel what a handler has asked others for when nobody wants its result any more', async () => {
+  test('aborting a handler cancels its requests', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const [begun, stopped] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
@@ -969,7 +969,7 @@ with Hub("${address}", "writer") as hub:
     await hub.close();
   });
 
-  test('end if they can not have a thread for a task, which goes to another one', async () => {
+  test('the session ends if no handler thread can be started, and the task is redelivered', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const worker = python.evaluate(`
 import threading
@@ -992,7 +992,7 @@ hub.wait()
     await hub.close();
   });
 
-  test('end with the reason if they may not have their mailbox', async () => {
+  test('the session ends with the refusal if its mailbox is denied', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const worker = python.evaluate(`
 from agenthub import Hub
@@ -1006,7 +1006,7 @@ hub.wait()
     });
   });
 
-  test('wait if a policy forbids their work for a while, and come back', async () => {
+  test('a worker waits while a policy denies its mailbox, and then resumes', async () => {
     const dir = mkdtempSync(join(tmpdir(), 'agenthub-python-'));
     const allow = (work: string): string =>
       replacedFile(
@@ -1038,7 +1038,7 @@ hub.wait()
     rmSync(dir, { recursive: true });
   });
 
-  test('end with their event loop, and say there why they were refused', async () => {
+  test('a hub ends with its event loop, and raises a refusal in wait_closed', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const { stdout } = await python.evaluate(`
 import asyncio
@@ -1063,7 +1063,7 @@ except KeyboardInterrupt:
     expect(stdout).toMatch(/^dead:planner was refused: .*\nended\n$/);
   });
 
-  test('leave a broker that drains, and work for it again when it serves', async () => {
+  test('a worker leaves a draining broker, and returns when it serves again', async () => {
     const broker = await start({ session: { heartbeatMs: '1s' } });
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
     const worker = python.evaluate(`
@@ -1087,7 +1087,7 @@ hub.wait()
     await expect(worker).rejects.toMatchObject({ signal: 'SIGKILL' });
   });
 
-  test('go on with a new token when theirs is taken back', async () => {
+  test('the session continues with a new token when its token is revoked', async () => {
     const dir = mkdtempSync(join(tmpdir(), 'agenthub-python-'));
     const tokensFile = replacedFile(dir, 'tokens', 'the-former-token');
     const session = { heartbeatMs: '100ms', graceMs: '2s' };
@@ -1128,7 +1128,7 @@ hub.wait()
     rmSync(dir, { recursive: true });
   });
 
-  test('publish again what was refused for a while', async () => {
+  test('a temporarily refused publish is retried', async () => {
     const address = `127.0.0.1:${(await start({ limits: { mailboxDepth: 20 } })).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.run('test/support/worker.py', address);
@@ -1144,11 +1144,11 @@ hub.wait()
     expect(notes.size).toBe(300);
   });
 
-  test('may extend their time, and one that hangs keeps neither other tasks waiting nor its program from ending', async () => {
+  test('a handler can extend its time limit, and a hung handler blocks neither other tasks nor the exit', async () => {
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     const hub = await connect({ address, agent: 'asker' });
     const worker = python.run('test/support/worker.py', address);
-    // As many as it takes at a time.
+    // As many as its concurrency.
     const hang = { to: 'patient', payload: 'hang', maxRunMs: 1000, maxAttempts: 1 };
     const hanging = Array.from({ length: 10 }, () => hub.request(hang));
     for (const { status } of await Promise.allSettled(hanging)) expect(status).toBe('rejected');
@@ -1159,7 +1159,7 @@ hub.wait()
     await hub.close();
   });
 
-  test('and say so if there is no broker', async () => {
+  test('the example fails with an error if there is no broker', async () => {
     const broker = await start();
     const address = `127.0.0.1:${broker.embedded.grpcPort}`;
     await broker.stop();
@@ -1169,7 +1169,7 @@ hub.wait()
   });
 
   test(
-    'with a neural network find an answer that uses other words',
+    'the embedding agent finds an answer that uses other words',
     async () => {
       await python.evaluate('import embedder as e; e.hf_hub_download(e.MODEL, "onnx/model_quantized.onnx")');
       const folder = mkdtempSync(join(tmpdir(), 'agenthub-texts-'));

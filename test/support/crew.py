@@ -1,4 +1,4 @@
-"""A crew of agents in Python that publish and work: see test/integration/python.test.ts."""
+"""Python agents that request and process tasks, for test/integration/python.test.ts."""
 
 import asyncio
 import itertools

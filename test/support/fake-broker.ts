@@ -24,7 +24,7 @@ import { LEASE_BYTES } from '../../src/wire/native/lease.ts';
 import { VirtualClock } from './clock.ts';
 import { SeededRandom } from './random.ts';
 
-/** What the broker answers by itself. A test switches off what it wants to answer itself. */
+/** Which frames the broker answers automatically. A test turns off those that it answers itself. */
 export interface Manners {
   welcome: boolean;
   resumed: boolean;
@@ -34,7 +34,7 @@ export interface Manners {
   heartbeat: boolean;
 }
 
-/** The broker's end of a connection, played by a test. */
+/** The broker's end of a connection, controlled by a test. */
 export class FakeLink implements Link {
   readonly address: string;
   /** The frames that the client has sent. */
@@ -135,7 +135,7 @@ export class FakeLink implements Link {
   }
 }
 
-/** A broker played by a test, with clients that run on virtual time. */
+/** A broker that a test controls, with clients that run on virtual time. */
 export class FakeBroker implements Transport {
   readonly clock = new VirtualClock();
   readonly links: FakeLink[] = [];
@@ -195,7 +195,7 @@ export class FakeBroker implements Transport {
     await closed;
   }
 
-  /** Runs everything that is due and what follows from it, without letting time pass. */
+  /** Runs all due callbacks and their consequences, without advancing the clock. */
   async settle(): Promise<void> {
     for (let round = 0; round < 20; round++) {
       while (this.clock.tick());
@@ -243,7 +243,7 @@ export class FakeBroker implements Transport {
   }
 }
 
-/** A lease that differs from all others by its number. */
+/** A distinct lease for each number. */
 export function leaseNo(number: number): Uint8Array {
   const lease = new Uint8Array(LEASE_BYTES);
   new DataView(lease.buffer).setUint32(4, number, true);

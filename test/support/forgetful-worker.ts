@@ -1,4 +1,7 @@
-/** Asks for two things at a time and awaits one after the other, while its task is cancelled and it is closed. */
+/**
+ * A handler that makes two requests and awaits them one after the other, while its task is cancelled and its hub
+ * closed.
+ */
 import { once } from 'node:events';
 import { connect } from '../../src/client/index.ts';
 

@@ -1,10 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../src/client/index.ts';
 
-/**
- * A process of its own that works for a capability, many tasks at a time: `fragile-worker.ts <address> <capability>`.
- * The task `poison` kills it.
- */
+/** A worker process with high concurrency: `fragile-worker.ts <address> <capability>`. The task `poison` crashes it. */
 const [address, capability = ''] = process.argv.slice(2);
 const hub = await connect({ address, logger: false });
 await hub.work(

@@ -6,8 +6,8 @@ import type { TestBroker } from './broker.ts';
 import { until } from './inbox.ts';
 
 /**
- * Does with a broker what it is for: tasks are published in every way, worked on, retried and cancelled, and their
- * results arrive. `near` and `far` may be two brokers of one cluster.
+ * Exercises the main features of a broker: tasks are published in every way, processed, retried and cancelled, and
+ * their results arrive. `near` and `far` may be two brokers of one cluster.
  */
 export async function mainJob(near: TestBroker, far = near, options: ConnectOptions = {}): Promise<void> {
   const open = ({ embedded }: TestBroker, agent: string): Promise<Hub> =>
@@ -62,7 +62,7 @@ export async function mainJob(near: TestBroker, far = near, options: ConnectOpti
   await asker.call(EventBus.method.publishTask, { task: { taskId: 'bus', taskType: 'file', ...names } });
   expect(await outcomeOf('bus')).toBe('succeeded');
 
-  // A cluster hears of new agents within half a second.
+  // A cluster learns of new agents within half a second.
   let broadcast = await asker.publish({ to: '*' });
   await until(async () => {
     if (broadcast.recipients === 0) broadcast = await asker.publish({ to: '*' });

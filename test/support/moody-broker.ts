@@ -27,7 +27,7 @@ interface No {
 
 const CODES = Object.keys(ERRORS) as ErrorCode[];
 const GRACE_MS = 10_000;
-/** What the broker delivers if it may choose the window. */
+/** The window of an adaptive attachment. */
 const ADAPTIVE = 20;
 
 /** A task, or the result of one. */
@@ -35,9 +35,9 @@ interface Item {
   readonly mailbox: string;
   readonly body: Task;
   readonly isResult: boolean;
-  /** How it ended; undefined while it lives. */
+  /** The outcome; undefined while it is unfinished. */
   outcome: Outcome | undefined;
-  /** Results: how their task ended, with which answer. */
+  /** For a result: the outcome and the payload. */
   ended: Outcome;
   answer: Uint8Array<ArrayBuffer>;
   attempts: number;
@@ -49,19 +49,19 @@ interface Item {
 interface Session {
   readonly id: string;
   readonly attachments: Map<number, Attach>;
-  /** What it holds, by lease, with the attachment that it came through. */
+  /** The held items by lease, each with its attachment. */
   readonly leases: Map<string, { readonly item: Item; readonly attachment: number }>;
   link: MoodyLink;
   welcomedAt: number;
   mismatches: number;
 }
 
-/** A connection that takes time, and over which nothing comes once it is broken. */
+/** A connection with latency, which delivers nothing once it is broken. */
 class MoodyLink extends FakeLink {
   readonly latency: number;
   readonly broker: MoodyBroker;
   broken = false;
-  /** Whether the broker hears and says nothing more, though the connection stands. */
+  /** Whether the connection is open but drops all frames. */
   silent = false;
   private readonly gathered: Answer[] = [];
 
@@ -84,7 +84,7 @@ class MoodyLink extends FakeLink {
     });
   }
 
-  /** Sends everything that is answered in one turn as one frame. */
+  /** Sends all responses of one tick as one frame. */
   answers(frame: Answer): void {
     this.gathered.push(frame);
     if (this.gathered.length > 1) return;
@@ -92,7 +92,7 @@ class MoodyLink extends FakeLink {
       const parts = this.gathered
         .splice(0)
         .map((one) => toBinary(ServerFrameSchema, create(ServerFrameSchema, one)));
-      // Messages in a row are read as one.
+      // Concatenated protobuf messages parse as one.
       const frame = fromBinary(ServerFrameSchema, Buffer.concat(parts));
       this.later(() => this.say(frame));
     });
@@ -125,13 +125,13 @@ class MoodyLink extends FakeLink {
 }
 
 /**
- * A whole broker, as a client sees it, with moods: it refuses, is late, falls silent, sends clients away, and forgets
- * their sessions. It notes what no client may do.
+ * A broker model with random faults: it refuses, delays, goes silent, redirects clients, and forgets sessions. It
+ * records protocol violations by the client.
  */
 export class MoodyBroker extends FakeBroker {
   readonly random: SeededRandom;
   readonly faults: string[] = [];
-  /** How often something goes wrong, from 0 to 1. */
+  /** The probability of a fault, from 0 to 1. */
   mood = 0;
   private readonly items: Item[] = [];
   private readonly sessions = new Map<string, Session>();
@@ -158,7 +158,7 @@ export class MoodyBroker extends FakeBroker {
     return link;
   }
 
-  /** Does one thing that brokers and networks do to their clients. */
+  /** Injects one random broker or network fault. */
   trouble(): void {
     const { random } = this;
     const link = this.links.at(-1) as MoodyLink | undefined;
@@ -272,7 +272,7 @@ export class MoodyBroker extends FakeBroker {
     this.deliver();
   }
 
-  /** Gives waiting tasks and results to who has room. */
+  /** Delivers waiting tasks and results to attachments with free credit. */
   deliver(): void {
     const now = this.clock.now();
     for (const { id, link, welcomedAt } of this.sessions.values())
@@ -355,7 +355,7 @@ export class MoodyBroker extends FakeBroker {
     if (former) this.compare(session, hello.inFlight, link);
   }
 
-  /** Takes back what the client does not hold, and tells it what it holds no more. */
+  /** Reconciles leases: requeues those that the client does not list, and aborts those that it has lost. */
   private compare(session: Session, leases: readonly Uint8Array[], link: MoodyLink): void {
     const listed = new Set(leases.map(keyOf));
     for (const [lease, { item }] of session.leases) {
@@ -368,7 +368,7 @@ export class MoodyBroker extends FakeBroker {
 
   private abort(lease: Uint8Array, link: MoodyLink): void {
     link.answers({ abort: [{ lease, reason: 'a mood' }] });
-    // What has been gathered may still leave.
+    // Buffered responses may still be sent.
     this.clock.soon(() =>
       link.later(() => {
         if (link.writable) this.clock.soon(() => this.lost.add(keyOf(lease)));

@@ -12,7 +12,7 @@ import { SeededRandom } from './random.ts';
 
 const MAILBOXES = ['a', 'b', 'c'];
 
-/** Tells which timers are left. */
+/** A clock that tracks pending timers. */
 class Watched implements Clock {
   readonly timers = new Map<Timer, string>();
   private readonly clock: Clock;
@@ -49,7 +49,7 @@ class Watched implements Clock {
   }
 }
 
-/** A program that uses everything a Hub has, at random, with a {@link MoodyBroker}. */
+/** A program that calls the whole Hub API at random, against a {@link FaultyBroker}. */
 export class MoodyProgram {
   readonly broker: MoodyBroker;
   readonly faults: string[];
@@ -70,7 +70,7 @@ export class MoodyProgram {
     this.clock = new Watched(this.broker.clock);
   }
 
-  /** Returns what went wrong. */
+  /** Returns the violations. */
   async run(): Promise<readonly string[]> {
     const { broker, random } = this;
     this.hub = broker.client({ clock: this.clock, agent: random.chance(0.8) ? 'planner' : '' });
@@ -95,7 +95,7 @@ export class MoodyProgram {
     return this.faults;
   }
 
-  /** With a good broker, and workers for everything, all that was begun ends well. */
+  /** Without faults, and with workers for all mailboxes, everything that was started must finish. */
   private async rest(): Promise<void> {
     const { broker, hub } = this;
     broker.mood = 0;
@@ -113,7 +113,7 @@ export class MoodyProgram {
         this.faults.push(`not settled at rest: ${what}`);
         this.pending.delete(key);
       }
-    // It reads what is left.
+    // Read the remaining results.
     const rest = hub.results('planner');
     this.expect('loop', this.read(rest, 0));
     await this.passing(30_000);
@@ -137,11 +137,11 @@ export class MoodyProgram {
     }
   }
 
-  /** Does one of all the things that a program can do. */
+  /** Performs one random operation. */
   private act(): void {
     const { hub, random, workers, listeners, loops, ids } = this;
     const mailbox = this.oneOf(MAILBOXES)!;
-    // Now and then, it asks again for what it has asked before.
+    // Sometimes repeat an earlier id.
     const id = (random.chance(0.1) && this.oneOf(ids)) || `t${ids.length}`;
     ids.push(id);
     const task = { to: mailbox, id: random.chance(0.5) ? id : '', payload: 'x' };
@@ -274,7 +274,7 @@ export class MoodyProgram {
     this.expect('closed', worker.closed);
   }
 
-  /** Notes a promise that must settle, with an error of the SDK if it fails. */
+  /** Tracks a promise that must settle, and may reject only with an SDK error. */
   private expect(what: string, promise: Promise<unknown>): void {
     const key = {};
     this.pending.set(key, what);
@@ -299,7 +299,7 @@ export class MoodyProgram {
   }
 }
 
-/** What a Hub at rest may keep: what it remembers of the past, within bounds, and what it is told to do. */
+/** The collections that an idle Hub may keep: bounded caches and its configuration. */
 const KEPT =
   /(^|\.)(options|transport|clock|link|named|settled|givenUp|unreachable|workers|inboxes|states|reader)$/;
 

@@ -11,7 +11,7 @@ import { until } from './inbox.ts';
 
 export type EventBusTask = MessageInitShape<typeof TaskMessageSchema>;
 
-/** An existing program, which speaks only the event bus, with one broker. */
+/** A client that uses only the event bus, connected to one broker. */
 export class Program {
   private readonly hub: TestBroker;
   private readonly brokers: readonly TestBroker[];

@@ -1,4 +1,4 @@
-"""An agent in Python that does what a test tells it, while its connection is cut: see test/integration/python.test.ts."""
+"""A Python worker that follows the orders in its tasks, for test/integration/python.test.ts."""
 
 import sys
 import threading

@@ -540,9 +540,10 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
       expect(await requester.getTask(task)).toBeNull();
     });
 
-    test.each(['http://127.0.0.1:1', '127.0.0.1:port', '127.0.0.1:70000'])(
+    test.each(['http://<broker>', '127.0.0.1:port', '127.0.0.1:70000'])(
       'the malformed address %s is refused with the form of a valid one',
-      async (address) => {
+      async (pattern) => {
+        const address = pattern.replace('<broker>', addressOf(broker));
         const connecting = driver.connect(own('lost'), { address });
         await expect(connecting).rejects.toThrow(address);
         await expect(connecting).rejects.toThrow('localhost:50051');

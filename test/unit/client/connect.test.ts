@@ -16,7 +16,7 @@ await once(server.listen(0, '127.0.0.1'), 'listening');
 const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
 afterAll(() => void server.close());
 
-describe('the address in the environment', () => {
+describe('addressFromEnv', () => {
   test.each([
     [{}, 'localhost:50051'],
     [{ AGENTHUB_BROKER_ADDR: 'hub.example' }, 'hub.example:50051'],
@@ -27,11 +27,11 @@ describe('the address in the environment', () => {
     [{ AGENTHUB_BROKER_ADDR: '::1', AGENTHUB_BROKER_PORT: '6000' }, '[::1]:6000'],
     [{ AGENTHUB_BROKER_ADDR: '[::1]:7000' }, '[::1]:7000'],
     [{ AGENTHUB_BROKER_ADDR: '', AGENTHUB_BROKER_PORT: '' }, 'localhost:50051'],
-  ])('%j is %s', (env, expected) => {
+  ])('the environment %j gives the address %s', (env, expected) => {
     expect(addressFromEnv(env)).toBe(expected);
   });
 
-  test('with a port that is none is refused', () => {
+  test('an invalid port variable is refused', () => {
     expect(() => addressFromEnv({ AGENTHUB_BROKER_PORT: ':50051x' })).toThrow(
       expect.objectContaining({ code: 'invalid', field: 'AGENTHUB_BROKER_PORT' }),
     );
@@ -63,19 +63,19 @@ test('Node versions are compared as numbers', () => {
   expect(() => checkNodeVersion('100.0.0')).not.toThrow();
 });
 
-test('an address alone is refused, and not taken for the default one', async () => {
+test('connect refuses a bare address instead of using the default one', async () => {
   await expect(connect(address as ConnectOptions)).rejects.toMatchObject({
     code: 'invalid',
     message: expect.stringContaining('connect({ address:'),
   });
 });
 
-test.each(['::1', '[::1]'])('an IPv6 address without a port has the usual one: %s', (host) => {
+test.each(['::1', '[::1]'])('an IPv6 address without a port gets the default port: %s', (host) => {
   expect(withEnvironment({ address: host }, {}).targets).toEqual(['[::1]:50051']);
 });
 
 test.each(['connectTimeoutMs', 'publishTimeoutMs'])(
-  '%s must be a time: without one it would try for ever',
+  'connect refuses NaN as %s, which would never time out',
   async (field) => {
     await expect(connect({ address, [field]: NaN })).rejects.toMatchObject({
       code: 'invalid',
@@ -84,7 +84,7 @@ test.each(['connectTimeoutMs', 'publishTimeoutMs'])(
   },
 );
 
-test('certificates that can not be read are an error of connect, and of nothing else', async () => {
+test('unreadable certificates make connect reject', async () => {
   const tls = () => {
     throw new Error('no such file');
   };
@@ -97,7 +97,7 @@ test('certificates that can not be read are an error of connect, and of nothing 
 test.each([
   ['a token', 'secret\ntext', `can't dial ${address}: the token contains invalid characters`],
   ['a function', () => 'secret\ntext', "can't get the token: the token contains invalid characters"],
-])('a wrong token is an error of connect, which does not show it: %s', async (_what, token, message) => {
+])('an invalid token makes connect reject without showing the token: %s', async (_what, token, message) => {
   await expect(connect({ address, token, connectTimeoutMs: 0 })).rejects.toMatchObject({
     message,
   });
@@ -141,12 +141,12 @@ test.each<readonly string[]>([
     'the connection timed out; the broker may be stopped or overloaded',
   ],
   ['it went away', 'it went away; is a broker running at that address? `agenthub serve` starts one'],
-])('that there is no broker is said in plain words: %s', (said = '', meant) => {
+])('a connection error is explained in plain words: %s', (said = '', meant) => {
   const error = unreachable('hub:1', new HubError('unavailable', said));
   expect(error).toMatchObject({ code: 'unavailable', message: `no broker at hub:1: ${meant}` });
 });
 
-test('a key that is not that of the certificate is an error of who dials, which says so', async () => {
+test('connect explains an unusable certificate or key', async () => {
   const tls = { ca: 'no PEM', cert: 'nor this', key: 'nor that' };
   await expect(connect({ address, tls })).rejects.toMatchObject({
     code: 'invalid',
@@ -154,7 +154,7 @@ test('a key that is not that of the certificate is an error of who dials, which 
   });
 });
 
-test('a broker that takes no sessions now is not said to be missing, and what it says can be acted on', () => {
+test('a broker that refuses sessions temporarily is not reported as missing, and its retry details are kept', () => {
   const draining = 'this broker is draining; connect to another one, or later';
   expect(unreachable('hub:1', new HubError('unavailable', draining, { retryAfterMs: 500 }))).toMatchObject({
     code: 'unavailable',
@@ -171,7 +171,7 @@ test('a broker that takes no sessions now is not said to be missing, and what it
 });
 
 test.each([401, 403, 404])(
-  'a proxy that has no broker now is no broker that refuses us for good: HTTP %i',
+  'an HTTP error from a proxy is not a permanent refusal: HTTP %i',
   async (status) => {
     const proxy = createServer((_request, response) => void response.writeHead(status).end());
     await once(proxy.listen(0, '127.0.0.1'), 'listening');

@@ -21,16 +21,19 @@ describe('the duplicate check', () => {
   test.each<[string, (hub: Hub) => Promise<readonly { duplicate: boolean | undefined }[]>]>([
     ['single tasks', (hub) => Promise.all(tasks.map((task) => hub.publish(task)))],
     ['a batch', async (hub) => (await hub.publishBatch(tasks)).outcomes],
-  ])('covers only chosen ids, and has three answers: %s', async (_what, publish) => {
-    const { broker, hub } = await connected();
-    const published = publish(hub);
-    await broker.settle();
-    expect(broker.link.publishes).toMatchObject([{ checkDuplicates: [1, 2, 3], tasks: [{}, {}, {}, {}] }]);
-    broker.link.say({ publishAck: [{ batch: 1n, duplicates: [1], created: [2] }] });
-    expect((await published).map(({ duplicate }) => duplicate)).toEqual([false, true, false, undefined]);
-  });
+  ])(
+    'only caller-chosen ids are checked, and the answer is true, false or unknown: %s',
+    async (_what, publish) => {
+      const { broker, hub } = await connected();
+      const published = publish(hub);
+      await broker.settle();
+      expect(broker.link.publishes).toMatchObject([{ checkDuplicates: [1, 2, 3], tasks: [{}, {}, {}, {}] }]);
+      broker.link.say({ publishAck: [{ batch: 1n, duplicates: [1], created: [2] }] });
+      expect((await published).map(({ duplicate }) => duplicate)).toEqual([false, true, false, undefined]);
+    },
+  );
 
-  test('counts only the tasks of a batch that were sent, and has no answer for refused ones', async () => {
+  test('duplicate indexes count only the tasks that were sent, and refused tasks have no answer', async () => {
     const { broker, hub } = await connected();
     const large = { to: 'x', id: 'large', payload: Buffer.alloc(broker.limits.taskBytes + 1) };
     const published = hub.publishBatch([large, { to: 'x', id: 'used' }, { to: 'x' }]);
@@ -46,7 +49,7 @@ describe('the duplicate check', () => {
     ]);
   });
 
-  test('is left out when a batch is sent again, but not when its first copy waited for a connection', async () => {
+  test('a resent batch has no duplicate check, but a batch that only waited for a connection has', async () => {
     const { broker, hub } = await connected();
     void hub.publish({ to: 'x', id: 'sent' });
     await broker.settle();
@@ -60,7 +63,7 @@ describe('the duplicate check', () => {
     ['exhausted', [0]],
     ['unavailable', []],
   ] as const)(
-    'is repeated after the refusal %s only if nothing can have been stored',
+    'the duplicate check is repeated after the refusal %s only if nothing can have been stored',
     async (code, checks) => {
       const { broker, hub } = await connected();
       void hub.publish({ to: 'x', id: 'a' });
@@ -94,7 +97,7 @@ describe('a request for an id that another session may have published', () => {
     return { broker, result };
   }
 
-  test('polls for progress and the result, and stops when it has the result', async () => {
+  test('a second requester polls for progress and the result, and stops when it has the result', async () => {
     const seen: number[] = [];
     const { broker, result } = await asked({ onProgress: ({ percent }) => seen.push(percent) });
     for (const percent of [10, 10, 20]) {
@@ -111,7 +114,7 @@ describe('a request for an id that another session may have published', () => {
     expect(broker.link.calls).toHaveLength(calls);
   });
 
-  test('reports progress once and in order when it is both pushed and polled', async () => {
+  test('progress that is both pushed and polled is reported once and in order', async () => {
     const seen: number[] = [];
     const { broker } = await asked({ onProgress: ({ percent }) => seen.push(percent) }, {});
     broker.link.answer = running(20);
@@ -126,7 +129,7 @@ describe('a request for an id that another session may have published', () => {
   test.each([
     ['the progress does not change', running(0)],
     ['the calls fail', new HubError('unavailable', 'busy')],
-  ])('polls once a second while %s', async (_what, answer) => {
+  ])('a second requester polls once a second while %s', async (_what, answer) => {
     const { broker } = await asked({});
     broker.link.answer = answer;
     // Between 31 s and 63 s, nothing else looks the task up.
@@ -136,7 +139,7 @@ describe('a request for an id that another session may have published', () => {
     expect(broker.link.calls.length - before).toBe(10);
   });
 
-  test('prefers the pushed result of a task that it has created to the dead letter, which has no payload', async () => {
+  test('the creator of a task prefers the pushed result to the dead letter, which has no payload', async () => {
     const { broker, result } = await asked({}, { created: [0] });
     let hasEnded = false;
     result.catch(() => (hasEnded = true));
@@ -149,7 +152,7 @@ describe('a request for an id that another session may have published', () => {
     await expect(result).rejects.toMatchObject({ result: { outcome: 'failed' } });
   });
 
-  test('does not poll when the broker has created the task, or the id is generated', async () => {
+  test('a request does not poll if it has created the task, or the id is generated', async () => {
     const { broker, hub } = await connected();
     for (const task of [kept, { to: 'x' }]) void hub.request(task, { onProgress: () => {} });
     await broker.settle();
@@ -158,7 +161,7 @@ describe('a request for an id that another session may have published', () => {
     expect(broker.link.calls).toEqual([]);
   });
 
-  test('shares 200 calls a second fairly with the other requests', async () => {
+  test('polling requests share 200 calls a second fairly', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     for (let id = 0; id < 150; id++) void hub.request({ to: 'x', id: `${id}` }, { onProgress: () => {} });

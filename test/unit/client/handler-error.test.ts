@@ -45,7 +45,7 @@ describe('failureOf', () => {
     ['an empty group', group(), 'attempt'],
     ['a wrapped group', wrap(group(later)), 5_000],
     ['a SuppressedError', new SuppressedError(ordinary, permanent), 'permanent'],
-  ])('classifies %s', (_what, error, expected) => {
+  ])('failureOf classifies %s', (_what, error, expected) => {
     const failure = failureOf(error);
     expect(failure.kind === 'later' ? failure.afterMs : failure.kind).toBe(expected);
   });
@@ -60,11 +60,11 @@ describe('failureOf', () => {
     ['step failed: TypeError: fetch failed: reset', wrap(new TypeError('fetch failed', { cause: 'reset' }))],
     ['AggregateError: never; RangeError: 7', group(permanent, new RangeError('7'))],
     ['SuppressedError: never; this time', new SuppressedError(ordinary, permanent)],
-  ])('describes an error as %j', (text, error) => {
+  ])('failureOf describes an error as %j', (text, error) => {
     expect(failureOf(error)).toMatchObject({ text });
   });
 
-  test('ends at cycles, long chains and groups that share their members', () => {
+  test('failureOf terminates on cycles, long chains and groups that share their members', () => {
     const cycle = new Error('a');
     cycle.cause = new Error('b', { cause: cycle });
     expect(failureOf(cycle)).toMatchObject({ kind: 'attempt', text: 'a: b' });
@@ -76,7 +76,7 @@ describe('failureOf', () => {
     expect(failureOf(nested).kind).toBe('permanent');
   });
 
-  test('treats an error with a throwing getter as a failed attempt', () => {
+  test('an error with a throwing getter is a failed attempt', () => {
     const error = Object.defineProperty(new Error('odd'), 'cause', {
       get: () => {
         throw new Error('getter');
@@ -85,12 +85,12 @@ describe('failureOf', () => {
     expect(failureOf(error)).toEqual({ kind: 'attempt', text: 'odd', stack: '' });
   });
 
-  test('includes the stack traces of causes', () => {
+  test('the stack includes the stack traces of causes', () => {
     const outer = wrap(ordinary);
     expect(stackOf(outer)).toBe(`${outer.stack}\nCaused by: ${ordinary.stack}`);
   });
 
-  test('keeps the first frames of each error when messages are too long for the stack', () => {
+  test('the stack keeps the first frames of each error when the messages are too long', () => {
     const stack = stackOf(new Error('x'.repeat(50_000), { cause: new RangeError('y'.repeat(50_000)) }));
     expect(stack.length).toBeLessThanOrEqual(8_192);
     expect(stack).toMatch(

@@ -12,7 +12,7 @@ test.each([
     },
   ],
   ['a rejection, which would end the process', () => Promise.reject(new Error('bug'))],
-])('a logger of pino is taken as it is, and shows where an error came from: %s', async (_what, callback) => {
+])('a pino logger works unchanged, and shows the origin of an error: %s', async (_what, callback) => {
   const lines: string[] = [];
   const logger = pino({}, { write: (line) => void lines.push(line) });
   guarded(logger, 'onProgress', callback)();

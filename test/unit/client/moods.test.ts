@@ -3,7 +3,7 @@ import { MoodyProgram } from '../../support/moody-program.ts';
 
 const SEEDS = 50;
 
-test('whatever broker, network and program do, every promise settles, and nothing is done twice or left behind', async () => {
+test('under random faults every promise settles, nothing is done twice, and nothing leaks', async () => {
   const faults: string[] = [];
   for (let seed = 0; seed < SEEDS; seed++) {
     for (const fault of await new MoodyProgram(seed).run()) faults.push(`seed ${seed}: ${fault}`);

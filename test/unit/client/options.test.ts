@@ -3,7 +3,7 @@ import { connect } from '../../../src/client/connect.ts';
 import type { Hub } from '../../../src/client/hub.ts';
 import { FakeBroker } from '../../support/fake-broker.ts';
 
-/** What a program in JavaScript can write, which has no types to be checked. */
+/** The API as JavaScript callers see it, without type checks. */
 type Untyped = Record<keyof Hub, (...given: unknown[]) => unknown>;
 
 const task = { capability: 'x' };
@@ -27,7 +27,7 @@ test.each<[string, string, (hub: Untyped) => unknown]>([
   ['mailbx', 'mailbox', (hub) => hub.listTasks({ mailbx: 'x' })],
   ['adress', 'address', () => connect({ adress: 'hub.example' } as object)],
   ['tls.servername', 'serverName', () => connect({ tls: { servername: 'x' } as object })],
-])('%s is refused, as %s was meant', async (field, meant, use) => {
+])('the misspelt option %s is refused with the suggestion %s', async (field, meant, use) => {
   const hub = await new FakeBroker().connected({ agent: 'planner' });
   await expect((async () => use(hub as unknown as Untyped))()).rejects.toMatchObject({
     code: 'invalid',
@@ -35,19 +35,19 @@ test.each<[string, string, (hub: Untyped) => unknown]>([
   });
 });
 
-test('an option like no other is refused with a list of those that there are', async () => {
+test('an unknown option without a close match is refused with the list of options', async () => {
   const hub = await new FakeBroker().connected({ agent: 'planner' });
   await expect(hub.request(task, { patience: 5 } as object)).rejects.toThrow(
     'unknown option "patience"; the options are durability, timeoutMs, signal, onProgress',
   );
 });
 
-test('a request that is only a name is told what a task is', async () => {
+test('a request with only a name is refused with an example of a task', async () => {
   const hub = await new FakeBroker().connected({ agent: 'planner' });
   await expect(hub.request('summarize' as never)).rejects.toThrow('task must be an object, such as {');
 });
 
-test('a worker for results is refused: it would take them for tasks, and lose them', async () => {
+test('a worker on a reply mailbox is refused, because it would lose the results', async () => {
   const hub = await new FakeBroker().connected({ agent: 'planner' });
   for (const refused of [hub.work('reply:planner', () => {}), hub.listen('reply:planner', () => {})]) {
     await expect(refused).rejects.toMatchObject({
@@ -61,7 +61,7 @@ test.each([
   [{ states: 'dead' }, 'states must be a list'],
   [{ states: ['waiting'] }, 'states must be a list, of any of queued, delayed, running'],
   [{ mailbox: { capability: 'ocr' } }, 'mailbox must be text'],
-])('a list of tasks with %j is refused, with what there is', async (query, message) => {
+])('listTasks refuses %j, and names the valid values', async (query, message) => {
   const hub = await new FakeBroker().connected({ agent: 'planner' });
   await expect(hub.listTasks(query as object).next()).rejects.toMatchObject({
     code: 'invalid',

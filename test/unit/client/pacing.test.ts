@@ -38,7 +38,7 @@ class Scene {
     return hub;
   }
 
-  /** Delivers tasks in separate frames, all in one turn. */
+  /** Delivers tasks in separate frames, all in one tick. */
   deliver(count: number, attachment = 1): void {
     for (let left = count; left > 0; left--)
       this.broker.link.deliver(attachment, leaseNo(++this.delivered), {});
@@ -72,7 +72,7 @@ test.each(
   },
 );
 
-test('quick synchronous handlers run in one turn, and are settled in one batch', async () => {
+test('fast synchronous handlers run in one tick, and are settled in one batch', async () => {
   const scene = new Scene();
   await scene.attach((hub) => work(hub, () => scene.block(0.1)));
   scene.deliver(500);
@@ -87,12 +87,12 @@ test('asynchronous handlers that do not block reach the full concurrency after o
   scene.deliver(500);
   await scene.broker.pass(PROBE_MS);
   expect(handler).toHaveBeenCalledTimes(500);
-  // By now many start in one turn.
+  // By now many start in one tick.
   scene.deliver(30);
   expect(handler).toHaveBeenCalledTimes(530);
 });
 
-test('after an idle time, asynchronous handlers start one per turn again', async () => {
+test('after an idle time, asynchronous handlers start one per tick again', async () => {
   const scene = new Scene();
   const handler = jest.fn(() => Promise.resolve());
   await scene.attach((hub) => work(hub, handler));
@@ -139,7 +139,7 @@ test('a worker whose handlers begin to block after an await goes back to running
   await scene.attach((hub) => work(hub, handler));
   scene.deliver(2);
   await scene.broker.pass(PROBE_MS);
-  // As I/O callbacks of one turn do, each drains the microtasks before the next one runs.
+  // Like the I/O callbacks of one tick, each drains the microtasks before the next one runs.
   for (const wakeUp of wakeUps.splice(0)) {
     wakeUp(3_000);
     await setImmediate();

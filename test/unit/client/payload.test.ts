@@ -29,7 +29,7 @@ describe('a payload', () => {
     ['a typed array', floats, new Uint8Array(floats.buffer)],
     ['a part of one', floats.subarray(1, 2), new Uint8Array(floats.buffer, 4, 4)],
     ['a DataView', new DataView(floats.buffer, 8), new Uint8Array(floats.buffer, 8)],
-  ])('of bytes is sent as it is: %s', (_what, value, bytes) => {
+  ])('a binary payload is sent unchanged: %s', (_what, value, bytes) => {
     const { payload, contentType } = encodePayload(value, 'task.payload');
     expect(Buffer.from(payload as Uint8Array)).toEqual(Buffer.from(bytes));
     expect(contentType).toBe('');
@@ -49,7 +49,7 @@ describe('a payload', () => {
     [{ own: { toJSON: (key: string) => key, hidden: NaN } }, '{"own":"own"}'],
     [new Point(), '{"x":1}'],
     [Object.assign(new Map(), { toJSON: () => ({}) }), '{}'],
-  ])('of data is sent as JSON: %j', (value, json) => {
+  ])('a data payload is sent as JSON: %j', (value, json) => {
     expect(encodePayload(value, 'task.payload')).toEqual({ payload: json, contentType: 'application/json' });
   });
 
@@ -76,7 +76,7 @@ describe('a payload', () => {
     ['task.payload[0] is a symbol', [Symbol('hi')]],
     ['its toJSON() returns undefined', { toJSON: () => undefined }],
     ['task.payload must be well-formed Unicode', '😀'.slice(0, 1)],
-  ])('that would lose content is refused with the path: %s', (what, value) => {
+  ])('a payload that would lose content is refused with the path: %s', (what, value) => {
     const message = expect.stringContaining(what);
     expect(() => encodePayload(value, 'task.payload')).toThrow(
       expect.objectContaining({ code: 'invalid', field: 'task.payload', message }),
@@ -103,15 +103,15 @@ describe('a received payload', () => {
     ['{"id": -12345678901234567890, "n": [1, 1.5]}', { id: -12345678901234567890n, n: [1, 1.5] }],
     [JSON.stringify([2 ** 53 - 1, 2 ** 60, 1e20, 1e30]), [2 ** 53 - 1, 2 ** 60, 1e20, 1e30]],
     ['["a 12345678901234567890", 12345678901234567890.5]', ['a 12345678901234567890', 1.2345678901234567e19]],
-  ])('keeps every digit of its integers: %s', (json, value) => {
+  ])('json() keeps every digit of an integer: %s', (json, value) => {
     expect(new Body(Buffer.from(json), 'application/json').json()).toEqual(value);
   });
 
-  test.each(['text', 'json'] as const)('in Latin-1 is refused by %s()', (method) => {
+  test.each(['text', 'json'] as const)('a Latin-1 payload is refused by %s()', (method) => {
     expect(() => new Body(Buffer.from('"Zürich"', 'latin1'), '')[method]()).toThrow('payload is not UTF-8');
   });
 
-  test('may contain the replacement character itself', () => {
+  test('a received payload may contain the replacement character', () => {
     expect(new Body(Buffer.from('a\ufffd'), '').text()).toBe('a\ufffd');
   });
 });

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { Prefetch } from '../../../src/client/prefetch.ts';
 
-test('slow handlers get no more tasks ahead because the clock was set back', () => {
+test('setting the clock back does not widen the window of slow handlers', () => {
   let now = 3_600_000;
   const clock = { now: () => now, elapsed: () => now, after: () => ({ cancel() {} }), soon() {}, next() {} };
   const prefetch = new Prefetch(10, clock);

@@ -11,7 +11,7 @@ import { FakeBroker, leaseNo } from '../../support/fake-broker.ts';
 const task = (id?: string): TaskInput => ({ to: 'x', type: 't', ...(id === undefined ? {} : { id }) });
 
 describe('publishing', () => {
-  test('what is published in one turn leaves as one batch, and each is told its durability', async () => {
+  test('tasks that are published in one tick are sent as one batch, and each handle has the durability', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const handles = Promise.all(Array.from({ length: 50 }, () => hub.publish(task())));
@@ -24,7 +24,7 @@ describe('publishing', () => {
     );
   });
 
-  test('is not done before the broker says so', async () => {
+  test('a publish resolves only after the acknowledgement', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -36,7 +36,7 @@ describe('publishing', () => {
     await published;
   });
 
-  test('sends no task that repeats to a broker that would do it once, and waits for no result of one', async () => {
+  test('a schedule is refused for a broker that would run it once, and in a request', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const repeating = { ...task(), repeat: { cron: '0 7 * * *' } };
@@ -47,7 +47,7 @@ describe('publishing', () => {
     expect(broker.link.publishes).toEqual([]);
   });
 
-  test('asks for the durability that it needs, without mixing', async () => {
+  test('tasks with different durabilities are sent in separate batches', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     void hub.publish(task('a'));
@@ -66,7 +66,7 @@ describe('publishing', () => {
     ['publish', (hub, options) => hub.publish(task(), options)],
     ['publishBatch', (hub, options) => hub.publishBatch([task()], options)],
     ['request', (hub, options) => hub.request(task(), options)],
-  ])('of a durability that there is not sends nothing: %s', async (_name, ask) => {
+  ])('an unknown durability is refused before anything is sent: %s', async (_name, ask) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const asked = Promise.allSettled([ask(hub, { durability: 'Synced' as 'synced' })]);
@@ -75,7 +75,7 @@ describe('publishing', () => {
     expect(broker.link.publishes).toEqual([]);
   });
 
-  test('says everything that a task can say', async () => {
+  test('all fields of a task reach the broker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: 'planner' });
     void hub.publish({
@@ -136,7 +136,7 @@ describe('publishing', () => {
     [{ to: 'x', payload: { score: Number.NaN } }, 'task.payload'],
     [{ to: 'x', payload: { found: new Map() } }, 'task.payload'],
     [{ to: 'x', payload: 'x'.repeat(1024 * 1024 + 1) }, 'task.payload'],
-  ])('refuses what can not be a task, by its field: %#', async (input, field) => {
+  ])('an invalid task is refused with its field: %#', async (input, field) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const others = [hub.publish(task('a')), hub.publish(input), hub.publish(task('b'))];
@@ -148,7 +148,7 @@ describe('publishing', () => {
   });
 });
 
-describe('a refusal', () => {
+describe('refusals', () => {
   const refuse = (broker: FakeBroker, refusal: object): void => {
     const { batch } = broker.link.publishes.at(-1)!;
     broker.link.say({
@@ -156,7 +156,7 @@ describe('a refusal', () => {
     });
   };
 
-  test('hits the task that it names, with its limit and delay', async () => {
+  test('a refusal fails only the task that it names, with its limit and delay', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -174,7 +174,7 @@ describe('a refusal', () => {
     });
   });
 
-  test('that may pass is tried again after its delay, with the same id', async () => {
+  test('a temporary refusal is retried after its delay, with the same id', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -190,7 +190,7 @@ describe('a refusal', () => {
     await published[1];
   });
 
-  test('that does not pass in time is the answer', async () => {
+  test('a temporary refusal becomes the error if it outlasts the timeout', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -200,7 +200,7 @@ describe('a refusal', () => {
     expect((await published)[1]).toMatchObject({ status: 'rejected', reason: { code: 'unavailable' } });
   });
 
-  test('is told when the next attempt has no answer at all', async () => {
+  test('the timeout of a retry names the earlier refusal', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -213,7 +213,7 @@ describe('a refusal', () => {
     });
   });
 
-  test('does not make a task wait for the timeout of younger ones that leave with its next attempt', async () => {
+  test('a retried task keeps its own timeout in a batch with newer tasks', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -235,7 +235,7 @@ describe('a refusal', () => {
   test.each([
     { code: 9, field: 'durability' },
     { code: 8, limit: 'limits.batchTasks' },
-  ])('that will not pass is final at once: %j', async (refusal) => {
+  ])('a permanent refusal is not retried: %j', async (refusal) => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -247,8 +247,8 @@ describe('a refusal', () => {
   });
 });
 
-describe('no answer', () => {
-  test('is an error that says that it may have been accepted', async () => {
+describe('publish timeouts', () => {
+  test('the timeout error says that the task may have been accepted', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -266,13 +266,13 @@ describe('no answer', () => {
   test.each([
     ['is out of reach', (broker: FakeBroker) => broker.link.break(new HubError('unavailable', 'cut'))],
     ['reads nothing', (broker: FakeBroker) => void (broker.link.writable = false)],
-  ])('comes in time also while the broker %s', async (_how, trouble) => {
+  ])('a publish times out on schedule while the broker %s', async (_how, trouble) => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ publisher: { unacknowledgedBytes: 1_000_000, timeoutMs: 2_000 } });
     broker.manners.welcome = false;
     broker.manners.published = false;
     trouble(broker);
-    // Only by writing is it seen that nobody reads.
+    // Only a write reveals that the peer has stopped reading.
     hub.publish(task()).catch(() => {});
     await broker.settle();
     const published = Promise.allSettled([hub.publish(task('a')), hub.publish(task('b'))]);
@@ -281,7 +281,7 @@ describe('no answer', () => {
     expect(await Promise.race([published, Promise.resolve('nothing')])).toMatchObject([late, late]);
   });
   test.each([3_600_000, -3_600_000])(
-    'comes in time also if the clock is set by %i ms, or the machine has slept',
+    'a publish times out on schedule if the clock jumps by %i ms',
     async (ms) => {
       const broker = new FakeBroker();
       broker.manners.published = false;
@@ -304,8 +304,8 @@ describe('no answer', () => {
   );
 });
 
-describe('a batch', () => {
-  test('has an outcome per task', async () => {
+describe('publishBatch', () => {
+  test('each task of a batch has its own outcome', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -338,7 +338,7 @@ describe('a batch', () => {
     ]);
   });
 
-  test('keeps its order among single tasks, and the limit of the broker', async () => {
+  test("a batch keeps its order among single tasks, and respects the broker's batch limit", async () => {
     const broker = new FakeBroker();
     broker.limits = { ...broker.limits, batchTasks: 2 };
     const hub = await broker.connected();
@@ -354,8 +354,8 @@ describe('a batch', () => {
   });
 });
 
-describe('back-pressure', () => {
-  test('while the connection takes no more, what is said gathers', async () => {
+describe('backpressure', () => {
+  test('frames are buffered while the connection applies backpressure', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.link.writable = false;
@@ -379,7 +379,7 @@ describe('back-pressure', () => {
     await Promise.all(published);
   });
 
-  test('publishing waits while too much is not acknowledged, and keeps its order', async () => {
+  test('publishing waits, in order, while too many bytes are unacknowledged', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected({ publisher: { unacknowledgedBytes: 10_000, timeoutMs: 30_000 } });
@@ -388,7 +388,7 @@ describe('back-pressure', () => {
     const ids = ['a', 'b', 'c', 'd', 'e', 'f'];
     for (const id of ids) void hub.publish({ ...task(id), payload }).then(({ id: of }) => done.push(of));
     await broker.settle();
-    // All of one turn are one batch; the next ones wait.
+    // The tasks of one tick form one batch; later ones wait.
     for (const id of ['g', 'h', 'i'])
       void hub.publish({ ...task(id), payload }).then(({ id: of }) => done.push(of));
     await broker.settle();
@@ -403,7 +403,7 @@ describe('back-pressure', () => {
     expect(done).toEqual(said());
   });
 
-  test('closing waits for those that wait for room, too', async () => {
+  test('close waits for publishes that are blocked by backpressure', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected({ publisher: { unacknowledgedBytes: 10_000, timeoutMs: 30_000 } });
@@ -424,7 +424,7 @@ describe('back-pressure', () => {
     expect(broker.link.publishes.flatMap(({ tasks }) => tasks.map(({ id }) => id))).toEqual([...'abcd']);
   });
 
-  test('frames keep a bound, however much is said', async () => {
+  test('frames stay within their size bound under any load', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ publisher: { unacknowledgedBytes: 2 ** 30, timeoutMs: 30_000 } });
     const payload = new Uint8Array(100_000);
@@ -440,7 +440,7 @@ describe('back-pressure', () => {
     expect(bytes.reduce((a, b) => a + b)).toBe(4_000_000);
   });
 
-  test('no frame is larger than the broker takes, as that would end each connection again', async () => {
+  test("no frame exceeds the broker's limit, which would end every connection", async () => {
     const broker = new FakeBroker();
     broker.limits = { ...broker.limits, taskBytes: 10_000, frameBytes: 80_000 };
     const hub = await broker.connected();
@@ -461,8 +461,8 @@ describe('back-pressure', () => {
   });
 });
 
-describe('whatever breaks, whenever', () => {
-  test('every task is accepted, in order, and each is answered once', async () => {
+describe('random failures', () => {
+  test('every task is accepted in order and answered once, whenever the connection breaks', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(fc.constantFrom('publish', 'batch', 'break', 'mute', 'pass'), { maxLength: 30 }),

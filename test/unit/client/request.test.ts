@@ -21,8 +21,8 @@ async function requested(broker: FakeBroker, hub: Hub, ...ids: string[]): Promis
   return requests;
 }
 
-describe('a request', () => {
-  test('attaches to the replies before it publishes, and resolves with its own result, acknowledged', async () => {
+describe('Hub.request', () => {
+  test('a request attaches to the reply mailbox before it publishes, and acknowledges its result', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: 'planner' });
     const [a, b] = await requested(broker, hub, 'a', 'b');
@@ -53,7 +53,7 @@ describe('a request', () => {
     expect(broker.link.settlements).toHaveLength(2);
   });
 
-  test('waits for the end of its task, whatever its agent says before', async () => {
+  test('a request ignores interim results', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: 'planner' });
     const [request] = await requested(broker, hub, 'a');
@@ -64,7 +64,7 @@ describe('a request', () => {
     expect(broker.link.settlements).toHaveLength(2);
   });
 
-  test('in the name of ever new agents does not fill the connection with those of before', async () => {
+  test('idle reply mailboxes are detached when requests use ever new agent names', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const ask = (n: number): Promise<TaskResult> =>
@@ -81,7 +81,7 @@ describe('a request', () => {
     expect(detached).toMatchObject([{ attachment: 2 }]);
   });
 
-  test('without an agent gets an address of its own', async () => {
+  test('a request without an agent gets a generated requester name', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: '' });
     void (await requested(broker, hub, 'a'));
@@ -94,7 +94,7 @@ describe('a request', () => {
     [Outcome.FAILED, 'aborted', 'failed'],
     [Outcome.CANCELLED, 'cancelled', 'cancelled'],
     [Outcome.EXPIRED, 'deadline', 'expired'],
-  ])('rejects with the result if the task did not succeed: %s', async (outcome, code, name) => {
+  ])('a request rejects with the result if the task did not succeed: %s', async (outcome, code, name) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
@@ -106,7 +106,7 @@ describe('a request', () => {
     });
   });
 
-  test('with an empty id gets one, by which its result is known', async () => {
+  test('a request with an empty id gets a generated id that matches its result', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, '');
@@ -116,7 +116,7 @@ describe('a request', () => {
     expect(await request).toMatchObject({ taskId: id });
   });
 
-  test('that is not answered in time is cancelled, and its late result dropped', async () => {
+  test('a request that times out is cancelled, and its late result is dropped', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const request = hub.request({ to: 'x', type: 't', id: 'a' }, { timeoutMs: 1_000 });
@@ -132,7 +132,7 @@ describe('a request', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('that is given up while its mailbox is full says so, and is not published any more', async () => {
+  test('a request that times out on a full mailbox names the refusal, and stops publishing', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -155,7 +155,7 @@ describe('a request', () => {
     expect(broker.link.publishes).toHaveLength(5);
   });
 
-  test('that was given up is cancelled again and again, while nobody can be reached who could', async () => {
+  test('the cancellation of an abandoned request is retried while the shard owner is unreachable', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const request = hub.request({ to: 'x', type: 't', id: 'a' }, { timeoutMs: 1_000 });
@@ -177,7 +177,7 @@ describe('a request', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('that was given up just before the connection ends leaves no result behind', async () => {
+  test('a request that is abandoned just before close leaves no result behind', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const controller = new AbortController();
@@ -194,7 +194,7 @@ describe('a request', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('that is asked again with its id, after its time was up, does not hold up the end of the connection', async () => {
+  test('a request that is repeated with its id after a timeout does not delay close', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     for (let time = 0; time < 2; time++) {
@@ -211,7 +211,7 @@ describe('a request', () => {
     await closed;
   });
 
-  test('that is aborted is cancelled, but not before it is published', async () => {
+  test('an aborted request cancels its task only after the publish is acknowledged', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const controller = new AbortController();
@@ -228,7 +228,7 @@ describe('a request', () => {
     });
   });
 
-  test('that could never be aborted is refused, and nothing is published', async () => {
+  test('a request with an invalid signal is refused before it publishes', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const signal = new AbortController() as unknown as AbortSignal;
@@ -240,7 +240,7 @@ describe('a request', () => {
     expect(broker.link.publishes).toEqual([]);
   });
 
-  test('that would not wait, because its timeout comes from nowhere, is refused', async () => {
+  test('a request with an invalid timeout is refused', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const timeoutMs = Number(undefined);
@@ -250,7 +250,7 @@ describe('a request', () => {
     });
   });
 
-  test('hears how far its task is', async () => {
+  test('a request receives the progress of its task', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: 'planner' });
     const heard: number[] = [];
@@ -279,7 +279,7 @@ describe('a request', () => {
     await request;
   });
 
-  test('gets its result also if onProgress throws', async () => {
+  test('a request gets its result even if onProgress throws', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: 'planner' });
     const request = hub.request(
@@ -293,7 +293,7 @@ describe('a request', () => {
     expect(hub.state).toBe('connected');
   });
 
-  test('fails if the task is refused, or the replies can not be had', async () => {
+  test('a request fails if its task or its reply mailbox is refused', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected();
@@ -309,14 +309,14 @@ describe('a request', () => {
     await broker.settle();
     broker.link.say({ attached: [{ attachment: 2, refusal: { code: 7, message: 'not yours' } }] });
     await expect(other).rejects.toMatchObject({ code: 'permission' });
-    // Nobody would get the result, so nobody should work for it.
+    // The result could not be received, so the task is cancelled.
     broker.link.say({ publishAck: [{ batch: broker.link.publishes.at(-1)!.batch, durability: 4 }] });
     await broker.settle();
     const { id: taskId } = broker.link.publishes.at(-1)!.tasks[0]!;
     expect(broker.link.frames.flatMap(({ cancel }) => cancel)).toMatchObject([{ mailbox: 'x', taskId }]);
   });
 
-  test('of nobody is told to say who asks, if a policy wants to know that', async () => {
+  test('a request without an agent gets the advice to name one if a policy refuses it', async () => {
     const broker = new FakeBroker();
     broker.manners.published = false;
     const hub = await broker.connected({ agent: '' });
@@ -330,7 +330,7 @@ describe('a request', () => {
     });
   });
 
-  test('that failed because the replies were lost does not keep its result when they are back', async () => {
+  test('the result of a request that lost its reply mailbox is dropped when the mailbox is attached again', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
@@ -345,7 +345,7 @@ describe('a request', () => {
     expect(broker.link.settlements).toHaveLength(1);
   });
 
-  test('survives a broken connection, and a result that comes twice', async () => {
+  test('a request survives a reconnect and a duplicate result', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
@@ -359,7 +359,7 @@ describe('a request', () => {
     expect(broker.link.settlements).toHaveLength(2);
   });
 
-  test('gets a result that was here before it was asked for', async () => {
+  test('a request gets a result that arrived before it was made', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     void (await requested(broker, hub, 'other'));
@@ -371,7 +371,7 @@ describe('a request', () => {
     expect(broker.link.settlements).toMatchObject([{ lease: leaseNo(1) }]);
   });
 
-  test('shares the result with others for the same task, which goes on if one of them gives up', async () => {
+  test('requests for the same task share its result, and the task continues if one of them is aborted', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [one, two] = await requested(broker, hub, 'a', 'a');
@@ -384,7 +384,7 @@ describe('a request', () => {
     expect(await one).toBe(await two);
   });
 
-  test('of a task that has ended before says so, as no result will come', async () => {
+  test('a request for a task that has already ended fails, because no result will arrive', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
@@ -397,7 +397,7 @@ describe('a request', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('of a task whose result should have been kept, and was not, does not advise to keep it', async () => {
+  test('the error for a result that was not kept despite keepResult does not advise keepResult', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const request = hub.request({ to: 'x', id: 'a', keepResult: true });
@@ -411,7 +411,7 @@ describe('a request', () => {
     await broker.close(hub);
   });
 
-  test('of a task that this connection has published before says so, too', async () => {
+  test('a request fails for an ended task that the same connection has published', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const publishing = hub.publish({ to: 'x' });
@@ -424,7 +424,7 @@ describe('a request', () => {
     await broker.close(hub);
   });
 
-  test('gets a result that was kept for a session of before until the grace of that was over', async () => {
+  test('a request gets a result that was reserved for an earlier session during its grace period', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
@@ -434,7 +434,7 @@ describe('a request', () => {
     expect((await request)?.taskId).toBe('a');
   });
 
-  test('gets a result that was held up by a connection that broke again and again', async () => {
+  test('a request gets a result that was delayed by repeated reconnects', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
@@ -448,7 +448,7 @@ describe('a request', () => {
     expect((await request)?.taskId).toBe('a');
   });
 
-  test('gets a result that was here long before it was asked for, and went back again and again', async () => {
+  test('a request gets a result that was returned to the broker many times before the request was made', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     void (await requested(broker, hub, 'a'));
@@ -463,7 +463,7 @@ describe('a request', () => {
     expect((await request)?.taskId).toBe('b');
   });
 
-  test('says so if the broker has lost its task, as one does that keeps tasks in memory and is started again', async () => {
+  test('a request fails if the broker has lost its task, as an in-memory broker does on a restart', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const request = hub.request({ to: 'x' });
@@ -479,7 +479,7 @@ describe('a request', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('looks for its result when few others do: thousands would leave the broker no time for their tasks', async () => {
+  test("concurrent task lookups are limited, so that thousands of requests don't overload the broker", async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const answer = Promise.withResolvers<never>();
@@ -498,7 +498,7 @@ describe('a request', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('that waits for nobody says so, once, as its capability may be misspelt', async () => {
+  test('a request without a worker logs one warning', async () => {
     const broker = new FakeBroker();
     const said: string[] = [];
     const warn = (_fields: object, message: string): unknown => said.push(message);
@@ -513,7 +513,7 @@ describe('a request', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('ends with the connection', async () => {
+  test('a request rejects when the connection is closed', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
@@ -522,7 +522,7 @@ describe('a request', () => {
   });
 });
 
-test('progress ends with the connection, also for who has never asked for a result', async () => {
+test('a progress iterator ends with the connection, even if no result was ever requested', async () => {
   const broker = new FakeBroker();
   const hub = await broker.connected();
   const next = hub.progress().next();
@@ -530,15 +530,15 @@ test('progress ends with the connection, also for who has never asked for a resu
   expect(await next).toEqual({ done: true, value: undefined });
 });
 
-describe('results that nobody requested', () => {
-  test('can not be read without an agent: they would never come', async () => {
+describe('Hub.results', () => {
+  test('results() is refused without an agent', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: '' });
     expect(() => hub.results()).toThrow(expect.objectContaining({ code: 'invalid', field: 'agent' }));
     expect(() => hub.results('planner')).not.toThrow();
   });
 
-  test('wait for who reads them, and are acknowledged when the next one is asked for', async () => {
+  test('results wait for a reader, and each is acknowledged when the next one is read', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: 'planner' });
     const results = hub.results();
@@ -557,7 +557,7 @@ describe('results that nobody requested', () => {
     expect(await results.next()).toEqual({ done: true, value: undefined });
   });
 
-  test('reach a reader that is waiting already, and end with the connection', async () => {
+  test('results reach a waiting reader, whose iteration ends with the connection', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ agent: 'planner' });
     const results = hub.results();
@@ -571,7 +571,7 @@ describe('results that nobody requested', () => {
     expect(await second).toEqual({ done: true, value: undefined });
   });
 
-  test('go back when nobody reads them any more, and come again for the next reader', async () => {
+  test('unread results are released when the last reader leaves, and redelivered to the next reader', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const results = hub.results();
@@ -591,7 +591,7 @@ describe('results that nobody requested', () => {
     expect((await next).value).toMatchObject({ taskId: 'b' });
   });
 
-  test('go back if this connection has not published their tasks: another one of the agent waits for them', async () => {
+  test('results of tasks from another connection of the agent are returned to the broker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     void (await requested(broker, hub, 'a'));
@@ -601,7 +601,7 @@ describe('results that nobody requested', () => {
     expect(broker.link.settlements).toMatchObject([{ lease: leaseNo(1), verdict: soon }]);
   });
 
-  test('are those of dead letters that were replayed, too, though the first result was that of a request', async () => {
+  test('the result of a replayed dead letter reaches a reader, even if a request got the first result', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [request] = await requested(broker, hub, 'a');
@@ -615,7 +615,7 @@ describe('results that nobody requested', () => {
     expect((await results.next()).value).toMatchObject({ taskId: 'a', outcome: 'succeeded' });
   });
 
-  test('do not keep away those that a request waits for', async () => {
+  test("unread results don't block the results of requests", async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     void (await requested(broker, hub, 'a'));
@@ -633,7 +633,7 @@ describe('results that nobody requested', () => {
     ]);
   });
 
-  test('go back for a while before they fill the memory', async () => {
+  test('unread results are returned to the broker before they fill the memory', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     void (await requested(broker, hub, 'a'));
@@ -650,7 +650,7 @@ describe('results that nobody requested', () => {
     expect((await results.next()).value).toMatchObject({ taskId: 'old0' });
   });
 
-  test('do not keep them away either if they were there before, or fill the widest window: then half of them come later', async () => {
+  test('half of the unread results are deferred if they fill the largest window while a request waits', async () => {
     const broker = new FakeBroker();
     broker.limits = { ...broker.limits, window: 4 };
     const hub = await broker.connected();

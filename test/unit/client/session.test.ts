@@ -20,7 +20,7 @@ const resolved = async <T>(broker: FakeBroker, answer: Promise<T>): Promise<T> =
 };
 
 describe('connecting', () => {
-  test('says hello first, and is connected when welcomed', async () => {
+  test('the client sends a hello first, and is connected after the welcome', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected({ client: 'crew/1.2' });
     expect(broker.link.hello).toMatchObject({
@@ -33,7 +33,7 @@ describe('connecting', () => {
     expect(broker.states).toEqual(['connected']);
   });
 
-  test('tries again until its time is up, and says what to do', async () => {
+  test('connect retries until its timeout, and then fails with advice', async () => {
     const broker = new FakeBroker();
     broker.manners.welcome = false;
     const open = broker.client().open();
@@ -49,7 +49,7 @@ describe('connecting', () => {
     expect(broker.links.length).toBeGreaterThan(5);
   });
 
-  test('tries one address after the other, also when a broker is lost later', async () => {
+  test('the client tries its addresses in turn, also after it has lost a broker', async () => {
     const broker = new FakeBroker();
     broker.manners.welcome = false;
     const open = broker.client({ address: 'broker:1,broker:2' }).open();
@@ -70,7 +70,7 @@ describe('connecting', () => {
     ]);
   });
 
-  test('gives up at once if it is not wanted', async () => {
+  test('connect fails at once if the broker refuses the client', async () => {
     const broker = new FakeBroker();
     broker.manners.welcome = false;
     const open = broker.client().open();
@@ -79,7 +79,7 @@ describe('connecting', () => {
     expect(broker.links).toHaveLength(1);
   });
 
-  test('an answer that never comes is as good as none', async () => {
+  test('a connection attempt without a welcome times out', async () => {
     const broker = new FakeBroker();
     broker.manners.welcome = false;
     const open = broker.client().open();
@@ -91,7 +91,7 @@ describe('connecting', () => {
   });
 });
 
-test('an error in onStateChange is its own, and does not stop the connection', async () => {
+test('an error in onStateChange does not affect the connection', async () => {
   const broker = new FakeBroker();
   const hub = await broker.connected({
     onStateChange: () => {
@@ -104,7 +104,7 @@ test('an error in onStateChange is its own, and does not stop the connection', a
   await published;
 });
 
-test('people are told once that the broker is out of reach, and when it will have them no more', async () => {
+test('an unreachable broker is logged once, and a permanent refusal is logged as an error', async () => {
   const broker = new FakeBroker();
   const warn = jest.fn();
   const error = jest.fn();
@@ -121,7 +121,7 @@ test('people are told once that the broker is out of reach, and when it will hav
   expect(error.mock.calls).toEqual([[expect.anything(), 'disconnected permanently: the token has expired']]);
 });
 
-test('why there is no connection is told in plain words, also to the program', async () => {
+test('the log and onStateChange get a readable reason for a failed connection', async () => {
   const broker = new FakeBroker();
   const warn = jest.fn();
   const onStateChange = jest.fn();
@@ -139,7 +139,7 @@ test('why there is no connection is told in plain words, also to the program', a
   expect(onStateChange).toHaveBeenLastCalledWith('reconnecting', expect.objectContaining({ message }));
 });
 
-test('people are told when there is another reason why there is no connection', async () => {
+test('a new reason for a failed connection is logged again', async () => {
   const broker = new FakeBroker();
   const warn = jest.fn();
   await broker.connected({ logger: { ...silent, warn } });
@@ -154,8 +154,8 @@ test('people are told when there is another reason why there is no connection', 
   ]);
 });
 
-describe('after a broken connection', () => {
-  test('resumes with a higher incarnation and its leases, attaches again, and repeats what has no answer, in order', async () => {
+describe('reconnecting', () => {
+  test('the session resumes with a higher incarnation, its leases and attachments, and resends unacknowledged batches in order', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const worker = hub.work('planner', (task) => (task.id === 'quick' ? 'done' : never()), {
@@ -199,7 +199,7 @@ describe('after a broken connection', () => {
     expect(broker.link.settles).toEqual([]);
   });
 
-  test('a broker that has given the session up voids the leases, but a completion is still tried', async () => {
+  test('an expired session loses its leases, but still sends its completions', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const signals: AbortSignal[] = [];
@@ -231,7 +231,7 @@ describe('after a broken connection', () => {
     expect(broker.link.hello).toMatchObject({ sessionId: 's2', inFlight: [] });
   });
 
-  test('a broker that does not know the session as ours gets a new one, with all that is attached and published', async () => {
+  test('a session that belongs to another principal is replaced by a new one, with its attachments and publishes', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     let signal: AbortSignal | undefined;
@@ -265,7 +265,7 @@ describe('after a broken connection', () => {
   test.each([
     ['that one has resumed', undefined],
     ['that one has got further', 'hello.incarnation'],
-  ])('a session that a clone of this program has taken is left to it: %s', async (_what, field) => {
+  ])('a session that a clone has taken over is replaced by a new one: %s', async (_what, field) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const { id: former } = await resolved(broker, hub.publish({ to: 'x' }));
@@ -277,12 +277,12 @@ describe('after a broken connection', () => {
     broker.link.break(taken);
     await broker.pass(1_000);
     expect(broker.link.hello).toMatchObject({ sessionId: '' });
-    // The clone counts on from the same number.
+    // The clone continues from the same counter.
     const { id } = await resolved(broker, hub.publish({ to: 'x' }));
     expect(id.split('-')[0]).not.toBe(former.split('-')[0]);
   });
 
-  test('what is asked for in between goes out when it is back', async () => {
+  test('operations that start while disconnected are sent after the reconnect', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.link.break(broken());
@@ -299,8 +299,8 @@ describe('after a broken connection', () => {
   });
 });
 
-describe('being alive', () => {
-  test('a call that a handler makes just as the connection is left goes out on the next one', async () => {
+describe('liveness', () => {
+  test('a call that a handler makes during a redirect is sent on the next connection', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     let asked: Promise<unknown> | undefined;
@@ -316,7 +316,7 @@ describe('being alive', () => {
     expect(await asked).toBeUndefined();
   });
 
-  test('a call that comes after the token has expired goes out again with a new one', async () => {
+  test('a call with an expired token is retried with a new token', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.link.answer = new HubError('unauthenticated', 'the token has expired');
@@ -326,7 +326,7 @@ describe('being alive', () => {
     expect(broker.links).toHaveLength(2);
   });
 
-  test('heartbeats carry count and hash of what is held, and what was settled before is not', async () => {
+  test('heartbeats carry the count and hash of the held leases, without settled ones', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const worker = hub.work('planner', (task) => (task.id === 'quick' ? undefined : never()), {
@@ -351,7 +351,7 @@ describe('being alive', () => {
     ).toEqual([1, 3]);
   });
 
-  test('what is settled and not acknowledged is listed, for the list may overtake the settlement', async () => {
+  test('the in-flight list includes unacknowledged settlements, because the list may overtake them', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const worker = hub.work('planner', () => 'done');
@@ -366,7 +366,7 @@ describe('being alive', () => {
     expect(list?.inFlight?.leases).toEqual([Buffer.from(leaseNo(1))]);
   });
 
-  test('a broker that needs longer to greet all who come back is given that time', async () => {
+  test('the dial timeout grows for a broker that is slow to welcome its clients', async () => {
     const broker = new FakeBroker();
     broker.manners.heartbeat = false;
     const hub = await broker.connected();
@@ -381,7 +381,7 @@ describe('being alive', () => {
     expect(hub.state).toBe('connected');
   });
 
-  test('a broker that is not heard for three heartbeats is left', async () => {
+  test('the client reconnects after three missed heartbeats', async () => {
     const broker = new FakeBroker();
     await broker.connected();
     broker.manners.heartbeat = false;
@@ -393,7 +393,7 @@ describe('being alive', () => {
     expect(broker.states).toEqual(['connected', 'reconnecting', 'connected']);
   });
 
-  test('a frame that can not be read ends the connection, not the client', async () => {
+  test('a malformed frame ends the connection, but not the session', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.link.raw(Buffer.from([0xff, 0xff, 0xff]));
@@ -403,8 +403,8 @@ describe('being alive', () => {
   });
 });
 
-describe('a broker that goes away', () => {
-  test('with another one to go to is left at once, leases and all', async () => {
+describe('GoAway', () => {
+  test('a redirect is followed at once, and the leases move with the session', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const worker = hub.work('planner', never);
@@ -423,7 +423,7 @@ describe('a broker that goes away', () => {
     expect(broker.link.address).toBe('broker:1');
   });
 
-  test('to one that can not be reached is left once, and not each time that it says so', async () => {
+  test('a redirect to an unreachable address is followed only once', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const elsewhere = { goAway: { reason: 'balance', address: 'pod-7.inside:1' } };
@@ -445,7 +445,7 @@ describe('a broker that goes away', () => {
     expect(broker.link.address).toBe('pod-7.inside:1');
   });
 
-  test('to one that refuses us is left as well: the first one still takes us', async () => {
+  test('the client returns to its own address if the redirect target refuses it', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.manners.welcome = false;
@@ -459,7 +459,7 @@ describe('a broker that goes away', () => {
     expect(hub.state).toBe('connected');
   });
 
-  test('for good is first told what is still in flight, and new tasks wait for the next one', async () => {
+  test('a drain without a redirect lets running tasks settle, and holds new publishes for the next connection', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const gate = Promise.withResolvers<void>();
@@ -482,7 +482,7 @@ describe('a broker that goes away', () => {
     expect(broker.link.hello.inFlight).toEqual([]);
   });
 
-  test('has refused what was on its way, which the next one gets', async () => {
+  test('publishes that a draining broker refuses are sent to the next broker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.manners.published = false;
@@ -495,7 +495,7 @@ describe('a broker that goes away', () => {
     await broker.settle();
     first!.say({ goAway: { reason: 'stop', deadlineMs: 10_000, draining: true } });
     for (const { batch, tasks } of first!.publishes) {
-      // Others of the batch may have come to the log already, by a former connection.
+      // Other tasks of the batch may already have reached the log through an earlier connection.
       const refused = [{ index: tasks.length - 1, code: 14, message: 'draining' }];
       first!.say({ publishAck: [{ batch, refused }] });
     }
@@ -513,7 +513,7 @@ describe('a broker that goes away', () => {
     { address: 'other:2', first: 'the refusal' },
     { address: '', first: 'the order to go' },
     { address: 'other:2', first: 'the order to go' },
-  ])('may refuse that in the same frame (next: "$address", first: $first)', async (given) => {
+  ])('a refusal in the frame of the GoAway is retried (next: "$address", first: $first)', async (given) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.manners.published = false;
@@ -534,7 +534,7 @@ describe('a broker that goes away', () => {
     expect(broker.link).not.toBe(first);
   });
 
-  test('says so again when it is stopped while it drains, and the next one is not left for that', async () => {
+  test('a second GoAway from a draining broker does not end the next connection', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', never);
@@ -549,7 +549,7 @@ describe('a broker that goes away', () => {
     expect(broker.links).toHaveLength(2);
   });
 
-  test('is not waited for longer than it waits', async () => {
+  test('the client disconnects from a draining broker before its deadline', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const worker = hub.work('planner', never);
@@ -565,7 +565,7 @@ describe('a broker that goes away', () => {
 });
 
 describe('closing', () => {
-  test('finishes what runs, hands back what has not begun, waits for the acks, and says goodbye', async () => {
+  test('close finishes running tasks, releases waiting ones, waits for the acks, and sends a goodbye', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const gate = Promise.withResolvers<string>();
@@ -590,7 +590,7 @@ describe('closing', () => {
     await expect(hub.publish({ to: 'x', type: 't' })).rejects.toMatchObject({ code: 'cancelled' });
   });
 
-  test('of one worker does not wait for what others of the connection settle meanwhile', async () => {
+  test('closing one worker does not wait for later settlements of other workers', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const [leaving] = await resolved(broker, Promise.all([hub.work('a', () => {}), hub.work('b', () => {})]));
@@ -616,7 +616,7 @@ describe('closing', () => {
     await closed;
   });
 
-  test('waits for what the last handlers publish', async () => {
+  test('close waits for the publishes of the last handlers', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const gate = Promise.withResolvers<void>();
@@ -640,7 +640,7 @@ describe('closing', () => {
     await closed;
   });
 
-  test('lets handlers of batches finish, too', async () => {
+  test('close lets batch handlers finish', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const gate = Promise.withResolvers<void>();
@@ -660,7 +660,7 @@ describe('closing', () => {
     expect(broker.link.settlements).toMatchObject([{ lease: leaseNo(1) }]);
   });
 
-  test('does not wait for ever', async () => {
+  test('close ends after its grace period', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const signals: AbortSignal[] = [];
@@ -683,7 +683,7 @@ describe('closing', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('says goodbye on a congested connection, too, so that others get its tasks at once', async () => {
+  test('close sends the goodbye on a congested connection, so that its tasks are redelivered at once', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.link.writable = false;
@@ -697,7 +697,7 @@ describe('closing', () => {
     expect(broker.link.frames.at(-1)).toMatchObject({ goodbye: true, publish: [] });
   });
 
-  test('a worker ends after its session, whatever its handlers still finish', async () => {
+  test('a worker closes after its session has ended, even if its handlers finish later', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const gate = Promise.withResolvers<string>();
@@ -712,7 +712,7 @@ describe('closing', () => {
     expect(await closed).toBe('closed');
   });
 
-  test('takes no more tasks in batches either', async () => {
+  test('a closing batch worker takes no more tasks', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     let taken = 0;
@@ -735,7 +735,7 @@ describe('closing', () => {
     await Promise.all([published, closed]);
   });
 
-  test('without a connection ends at once', async () => {
+  test('close returns at once without a connection', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.link.break(broken());
@@ -753,7 +753,7 @@ describe('closing', () => {
     ['progress', (hub) => hub.progress().next()],
     ['cancel', (hub) => hub.cancel({ mailbox: 'x', id: 'a' })],
     ['getTask', (hub) => hub.getTask({ id: 'a' })],
-  ])('has an end: %s says so afterwards, and waits for nothing', async (_name, ask) => {
+  ])('after close, %s fails at once', async (_name, ask) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     await broker.close(hub);
@@ -763,7 +763,7 @@ describe('closing', () => {
 });
 
 describe('attachments', () => {
-  test('are to a capability as tasks are: by its name', async () => {
+  test('a worker attaches to a capability by its name', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const sing = { capability: 'sing' };
@@ -798,17 +798,20 @@ describe('attachments', () => {
     ['mailbox', (hub) => hub.listen(wrong(5), () => {})],
     ['mailbox', (hub) => hub.work('half an emoji \ud83d', () => {})],
     ['agent', async (hub) => hub.results(wrong(5)).next()],
-  ])('that can not be are refused by their field, and leave nothing behind: %s (%#)', async (field, ask) => {
-    const broker = new FakeBroker();
-    const hub = await broker.connected();
-    await expect(ask(hub)).rejects.toMatchObject({ code: 'invalid', field });
-    broker.link.break(broken());
-    await broker.pass(1_000);
-    expect(hub.state).toBe('connected');
-    expect(broker.link.attaches).toEqual([]);
-  });
+  ])(
+    'an invalid attachment is refused with its field, and leaves no state behind: %s (%#)',
+    async (field, ask) => {
+      const broker = new FakeBroker();
+      const hub = await broker.connected();
+      await expect(ask(hub)).rejects.toMatchObject({ code: 'invalid', field });
+      broker.link.break(broken());
+      await broker.pass(1_000);
+      expect(hub.state).toBe('connected');
+      expect(broker.link.attaches).toEqual([]);
+    },
+  );
 
-  test('a refusal is what work() rejects with', async () => {
+  test('work() rejects with the refusal of the broker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.manners.attached = false;
@@ -825,7 +828,7 @@ describe('attachments', () => {
     expect(broker.link.attaches).toEqual([]);
   });
 
-  test('one that the broker does not take back is lost, and says so', async () => {
+  test('an attachment that is refused after a reconnect is reported as lost', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', never, { concurrency: 1, window: 2 });
@@ -847,7 +850,7 @@ describe('attachments', () => {
     expect(broker.link.settlements).toMatchObject([{ verdict: released }, { verdict: released }]);
   });
 
-  test('one that a policy forbids asks again every few seconds, also after a reconnect', async () => {
+  test('an attachment that a policy denies is retried every few seconds, also after a reconnect', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', () => {});
@@ -869,7 +872,7 @@ describe('attachments', () => {
     expect(broker.clock.pending).toBe(0);
   });
 
-  test('are as they should be when the broker answers, though they changed while it was greeted', async () => {
+  test('attachment changes between hello and welcome reach the broker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const requests = [hub.request({ to: 'x', id: 'a' }), hub.work('planner', () => {})] as const;
@@ -898,7 +901,7 @@ describe('attachments', () => {
     expect(broker.link.frames.flatMap(({ detach }) => detach)).toMatchObject([{ attachment: 2 }]);
   });
 
-  test('what comes in one frame with the task whose handler closes its worker goes back', async () => {
+  test('tasks in the same frame are released when a handler closes its worker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const begin = jest.fn();
@@ -918,7 +921,7 @@ describe('attachments', () => {
     expect(broker.link.settlements).toMatchObject([{}, { verdict: { case: 'released' } }]);
   });
 
-  test('a delivery that crosses a detach goes back', async () => {
+  test('a delivery that races with a detach is released', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', () => {});
@@ -931,7 +934,7 @@ describe('attachments', () => {
 });
 
 describe('a worker', () => {
-  test('runs as many handlers as it may, and sends their results', async () => {
+  test('a worker runs handlers up to its concurrency, and sends their results', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     let running = 0;
@@ -969,7 +972,7 @@ describe('a worker', () => {
     );
   });
 
-  test('whose handlers are quick gets more ahead, and gives it back when they become slow', async () => {
+  test('a worker prefetches while its handlers are fast, and releases the tasks when they become slow', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     let ms = 1;
@@ -1001,7 +1004,7 @@ describe('a worker', () => {
     expect(released).toHaveLength(50);
   });
 
-  test('an error fails the attempt, and says whether there is a point in another one', async () => {
+  test("a handler's error fails the attempt, and says whether it is retryable", async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', (task) => {
@@ -1025,29 +1028,26 @@ describe('a worker', () => {
     ]);
   });
 
-  test.each([0, NaN])(
-    'that is told to try again after no time, as by a missing header, does not do so at once: %s',
-    async (ms) => {
-      const broker = new FakeBroker();
-      const hub = await broker.connected();
-      const busy = (): never => {
-        throw new RetryLater(ms);
-      };
-      await resolved(broker, hub.work('planner', busy));
-      broker.link.deliver(1, leaseNo(1), {});
-      await broker.settle();
-      expect(broker.link.settlements).toMatchObject([
-        { verdict: { case: 'released', value: { afterMs: 1_000 } } },
-      ]);
-    },
-  );
+  test.each([0, NaN])('RetryLater without a positive delay does not retry at once: %s', async (ms) => {
+    const broker = new FakeBroker();
+    const hub = await broker.connected();
+    const busy = (): never => {
+      throw new RetryLater(ms);
+    };
+    await resolved(broker, hub.work('planner', busy));
+    broker.link.deliver(1, leaseNo(1), {});
+    await broker.settle();
+    expect(broker.link.settlements).toMatchObject([
+      { verdict: { case: 'released', value: { afterMs: 1_000 } } },
+    ]);
+  });
 
   test.each<[string, () => unknown]>([
     ['an error whose message was never set', () => Object.assign(new Error(), { message: undefined })],
     ['an error whose message is no text', () => Object.assign(new Error(), { message: { code: 5 } })],
     ['an object without anything', () => Object.create(null) as unknown],
     ['nothing', () => undefined],
-  ])('fails the attempt whatever is thrown, and goes on: %s', async (_what, thrown) => {
+  ])('any thrown value fails the attempt, and the worker continues: %s', async (_what, thrown) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const fail = (): never => {
@@ -1085,7 +1085,7 @@ describe('a worker', () => {
     ],
     [runInNewContext("new AggregateError([new Error('no route')])"), 'AggregateError: no route'],
     [new RangeError(), 'RangeError'],
-  ])('whose handler fails says why, also if only the cause does: %s', async (thrown, error) => {
+  ])("a failure's text includes the causes of the error: %s", async (thrown, error) => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', () => {
@@ -1098,7 +1098,7 @@ describe('a worker', () => {
     expect(broker.link.settlements).toMatchObject([{ verdict: { case: 'failed', value: { error } } }]);
   });
 
-  test('whose handler fails tells the program with which error, unless it only wants to wait', async () => {
+  test("a handler's error is logged, unless it is RetryLater", async () => {
     const warnings: unknown[] = [];
     const warn = (fields: object, message: string): void => void warnings.push({ ...fields, message });
     const broker = new FakeBroker();
@@ -1121,7 +1121,7 @@ describe('a worker', () => {
     ]);
   });
 
-  test('hears when its work is of no use any more, and reports no failure for it', async () => {
+  test("an abort reaches the handler's signal, and no failure is reported for it", async () => {
     const warn = jest.fn();
     const broker = new FakeBroker();
     const hub = await broker.connected({ logger: { ...silent, warn } });
@@ -1148,7 +1148,7 @@ describe('a worker', () => {
     expect(warn).not.toHaveBeenCalled();
   });
 
-  test('whose handler hangs and does not heed its signal begins the next task all the same', async () => {
+  test('the next task starts even if an aborted handler ignores its signal', async () => {
     const warn = jest.fn();
     const broker = new FakeBroker();
     const hub = await broker.connected({ logger: { ...silent, warn } });
@@ -1170,7 +1170,7 @@ describe('a worker', () => {
     ]);
   });
 
-  test('tells the newest progress of a turn, and asks for more time', async () => {
+  test('a worker sends the latest progress report of a tick, and time limit extensions', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', (_task, context) => {
@@ -1190,7 +1190,7 @@ describe('a worker', () => {
     expect(frame.extend).toMatchObject([{ runMs: 60_000 }]);
   });
 
-  test('whose progress report is too large for the broker is told so, and stays connected', async () => {
+  test('an oversized progress report is logged and dropped, and the connection stays open', async () => {
     const broker = new FakeBroker();
     const warn = jest.fn();
     const hub = await broker.connected({ logger: { ...silent, warn } });
@@ -1209,7 +1209,7 @@ describe('a worker', () => {
     );
   });
 
-  test('does its task also if its progress report can not be written', async () => {
+  test("a task completes even if its progress report can't be encoded", async () => {
     const broker = new FakeBroker();
     const warn = jest.fn();
     const hub = await broker.connected({ logger: { ...silent, warn } });
@@ -1226,7 +1226,7 @@ describe('a worker', () => {
     expect(warn).toHaveBeenCalledWith({ err }, 'a progress report is not sent');
   });
 
-  test('may ask for any time, and gets what there is', async () => {
+  test('an extension of any length is clamped to the range of the protocol', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', ({ id }, context) => {
@@ -1251,7 +1251,7 @@ describe('a worker', () => {
     expect(retried).toMatchObject([most, most, 1_000, 1_000].map((afterMs) => ({ afterMs })));
   });
 
-  test('a settlement that the broker can not write down now is said again', async () => {
+  test('a temporarily refused settlement is resent', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', (task) => task.id);
@@ -1272,7 +1272,7 @@ describe('a worker', () => {
     expect(broker.link.settlements[2]).toEqual(broker.link.settlements[1]);
   });
 
-  test('an answer that the broker will never take fails its task, with the reason', async () => {
+  test('a permanently refused result fails its task with the reason', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const answer = (bytes: number) => ({
@@ -1300,7 +1300,7 @@ describe('a worker', () => {
     expect(broker.link.settlements.slice(2)).toMatchObject([{ lease: leaseNo(2), verdict: failure }]);
   });
 
-  test('of a long error tells the beginning', async () => {
+  test('a long error message is truncated to its beginning', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.work('planner', () => Promise.reject(new Error('x'.repeat(9 * 1024 * 1024))));
@@ -1313,7 +1313,7 @@ describe('a worker', () => {
     ]);
   });
 
-  test('in batches says the end of each task once, whatever it is told', async () => {
+  test('a batch worker settles each task only once', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const got: Delivery[] = [];
@@ -1333,7 +1333,7 @@ describe('a worker', () => {
     ]);
   });
 
-  test('whose handler of batches throws fails what it was given', async () => {
+  test('a batch handler that throws fails its deliveries', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const working = hub.workBatch('sink', () => {

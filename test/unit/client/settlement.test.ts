@@ -23,7 +23,7 @@ async function abort(broker: FakeBroker, ...leases: number[]): Promise<void> {
 }
 
 describe('after an abort', () => {
-  test('a waiting task is released at once, and a running task when its handler has returned', async () => {
+  test('an aborted task is released at once if it is waiting, and otherwise when its handler has returned', async () => {
     const handler = Promise.withResolvers<void>();
     const broker = await attached((hub) =>
       hub.work('w', () => handler.promise, { concurrency: 1, window: 2 }),
@@ -47,7 +47,7 @@ describe('after an abort', () => {
     expect(verdicts(broker)).toEqual(['completed 1']);
   });
 
-  test('an unacknowledged release is not in the in-flight list', async () => {
+  test('the unacknowledged release of an aborted lease is not in the in-flight list', async () => {
     const broker = await attached((hub) =>
       hub.work(
         'w',

@@ -12,7 +12,7 @@ beforeEach(() => {
   warnings.length = 0;
 });
 
-test('a watcher goes on after trouble, and says once what it was, and that it may have missed something', async () => {
+test('a watcher continues after errors, logs each once, and warns about missed events', async () => {
   const hub = await broker.connected({ logger });
   const seen: string[] = [];
   broker.link.answer = { next: '1' };
@@ -35,7 +35,7 @@ test('a watcher goes on after trouble, and says once what it was, and that it ma
   expect(seen).toEqual(['a', 'b']);
 });
 
-test('a watcher that the broker refuses does not begin, and one ends with its connection', async () => {
+test('a refused watcher does not start, and a running watcher ends with its connection', async () => {
   const hub = await broker.connected({ logger });
   broker.link.answer = new HubError('permission', 'spy may not read planner');
   await expect(hub.watch('planner', () => {})).rejects.toMatchObject({ code: 'permission' });
@@ -50,7 +50,7 @@ test('a watcher that the broker refuses does not begin, and one ends with its co
   expect(warnings).toEqual([]);
 });
 
-test('a client that closes ends its watchers', async () => {
+test('closing the client closes its watchers', async () => {
   const hub = await broker.connected({ logger });
   const { closed } = await hub.watch('planner', () => {});
   await broker.close(hub);

@@ -8,7 +8,7 @@ from waiting import TIMEOUT_S, round_trip
 from agenthub import Hub, HubError, task
 
 
-def test_get_task_tells_state_cause_payload_and_kept_result(hub, mailbox):
+def test_get_task_returns_state_cause_payload_and_kept_result(hub, mailbox):
     assert hub.get_task(mailbox, "a").result(TIMEOUT_S) is None
     request = hub.request(mailbox, "text", id="a", keep_result=True, priority="high")
     hub.publish(mailbox, id="a").result(TIMEOUT_S)

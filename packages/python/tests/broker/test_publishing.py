@@ -15,7 +15,7 @@ def test_the_ack_says_whether_an_id_was_in_use(hub, mailbox):
     assert type(acks[0]) is session_pb2.PublishAck
 
 
-def test_the_ack_of_a_split_batch_says_it_for_each_task(hub, mailbox):
+def test_the_ack_of_a_split_batch_reports_duplicates_for_each_task(hub, mailbox):
     hub.publish(mailbox, id="used").result(TIMEOUT_S)
     tasks = [task(mailbox, bytes(BATCH_BYTES // 3), id=name) for name in ("new", "", "", "used")]
     ack = hub.publish_batch([*tasks, task("*", id="broadcast")]).result(TIMEOUT_S)

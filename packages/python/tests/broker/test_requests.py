@@ -50,7 +50,7 @@ def test_a_progress_callback_may_use_the_hub_and_may_fail(hub, mailbox, caplog):
 
 
 @pytest.mark.parametrize("second", ["another agent", "the same agent", "the same hub"])
-def test_a_second_asker_gets_progress_and_the_kept_result(hub, address, mailbox, second, monkeypatch):
+def test_a_second_requester_gets_progress_and_the_kept_result(hub, address, mailbox, second, monkeypatch):
     # Without the slow search for lost results, which would also find this one.
     monkeypatch.setattr(Requester, "start", lambda _: None)
     steps, seen = queue.Queue(), queue.Queue()

@@ -157,7 +157,7 @@ def test_a_closed_worker_finishes_its_task_and_takes_no_more_while_the_hub_goes_
     assert [each.result(TIMEOUT_S).executor for each in (running, later)] == ["first", "second"]
 
 
-def test_a_worker_that_is_closed_before_its_handler_ends_hands_the_task_back_without_an_attempt(hub, mailbox):
+def test_a_worker_that_is_closed_before_its_handler_ends_requeues_the_task_without_an_attempt(hub, mailbox):
     began = threading.Event()
 
     def handler(task, job):

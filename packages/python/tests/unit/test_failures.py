@@ -59,7 +59,7 @@ def cycle():
     ],
     ids=repr,
 )
-def test_an_error_is_classified_by_what_is_inside(error, verdict):
+def test_an_error_is_classified_by_its_causes_and_members(error, verdict):
     assert classify(error) == verdict
 
 
