@@ -15,11 +15,9 @@ export interface Python {
   readonly path: string;
   /** The environment of its programs. */
   readonly env: NodeJS.ProcessEnv;
-  /**
-   * Runs a program, given by its path in the repository. Can import those of `examples/python`. Rejects if it fails.
-   */
+  /** Runs a program, given by its path in the repository. It can import from `examples/python`. Rejects if it fails. */
   run(program: string, ...args: string[]): Promise<string>;
-  /** The same for a program given as text. Its process can be killed. */
+  /** Runs a program that is given as text. Its process can be killed. */
   evaluate(program: string): PromiseWithChild<{ readonly stdout: string; readonly stderr: string }>;
 }
 
@@ -27,7 +25,8 @@ export interface Python {
 export type Versions = 'newest' | 'oldest';
 
 /**
- * Prepares it, like `make ask`. Rejects if this machine has no Python with venv, or can't install packages.
+ * Prepares the Python environment, as `make ask` does. Rejects if this machine has no Python with venv, or can't
+ * install packages.
  *
  * @param versions default: `newest`, unless the variable `TEST_PYTHON_VERSIONS` is `oldest`
  */
