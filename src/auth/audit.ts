@@ -5,8 +5,8 @@ import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 
 /**
- * How many refusals are logged per second for each caller, and for how many callers. Further ones are only counted, so
- * that nobody can fill the disk with them. The limit is per caller, so that nobody can hide what others try.
+ * How many denials are logged per second for each caller, and for how many callers. Further denials are only counted,
+ * so that they can't fill the disk. The limit is per caller, so that one caller's denials can't hide another's.
  */
 const REFUSALS_PER_SECOND = 20;
 const CALLERS = 50;
@@ -21,8 +21,8 @@ export interface Actor {
 }
 
 /**
- * The audit log: every action of an administrator, every change of what is allowed, and every refusal, with the caller.
- * Each is a log line with `audit: true`, and is counted in the metrics.
+ * The audit log: every administrative action, permission change and denial, with its caller. Each is a log line with
+ * `audit: true`, and is counted in the metrics.
  */
 export class Audit {
   private readonly logger: Logger;
@@ -30,11 +30,11 @@ export class Audit {
   private readonly clock: Clock;
   private readonly policyFile: string | undefined;
   private second = 0;
-  /** The number of logged refusals in this second by caller. All unknown callers count as one. */
+  /** The number of denials logged in this second, by caller. All unauthenticated callers count as one. */
   private readonly written = new Map<string, number>();
   private left = 0;
 
-  /** @param policyFile where the rules are that refusals speak of */
+  /** @param policyFile the path of the policy, which is logged with permission errors */
   constructor(logger: Logger, metrics: Metrics, clock: Clock, policyFile?: string) {
     this.logger = logger.child({ audit: true });
     this.metrics = metrics;
@@ -42,7 +42,7 @@ export class Audit {
     this.policyFile = policyFile;
   }
 
-  /** Logs an action that succeeded or failed. `on` is what it was applied to. */
+  /** Logs an action that succeeded or failed. `on` is its target. */
   act(actor: Actor, action: string, on: string, error?: HubError): void {
     this.metrics.audited.of(action).add();
     const result = error ? error.code : 'done';
@@ -62,7 +62,7 @@ export class Audit {
     }
   }
 
-  /** Logs that a caller was not authenticated, or lacked a right. Other errors are ignored. */
+  /** Logs an authentication or authorization failure. Other errors are ignored. */
   refused(actor: Actor, action: string, error: HubError): void {
     const { code, message } = error;
     if (code !== 'unauthenticated' && code !== 'permission') return;

@@ -2,7 +2,7 @@ import { isScalar } from '../config/kinds.ts';
 import type { RequiredClaims } from '../config/required-claims.ts';
 
 /**
- * The value of a claim, or `undefined`. Dots in `name` lead into nested objects (`realm_access.roles`) or belong to a
+ * The value of a claim, or `undefined`. Dots in `name` select nested objects (`realm_access.roles`) or are part of a
  * name (`https://example.org/roles`, `kubernetes.io.namespace`); the longest literal name is tried first.
  */
 export function claimAt(claims: unknown, name: string): unknown {

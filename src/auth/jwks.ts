@@ -13,29 +13,29 @@ import { pemIn, textIn } from '../std/text.ts';
 const MAX_JWKS_BYTES = 1024 * 1024;
 /** How often the keys are fetched while there are tokens to verify, in milliseconds. */
 const REFRESH_MS = 10 * 60_000;
-/** A key that is not known is looked for this often at most, in milliseconds. */
+/** The minimum time between two fetches for an unknown key, in milliseconds. */
 const COOLDOWN_MS = 5000;
-/** How long known keys can be used while the URL gives none. A key that was revoked may count for as long. */
+/** How long cached keys stay in use during an outage of the URL. A revoked key may be accepted for that long. */
 const OUTAGE_MS = 24 * 60 * 60_000;
 
 /** Options of {@link remoteKeys}. */
 export interface RemoteKeysOptions {
   /** The URL. */
   readonly jwks: string;
-  /** How the configuration calls the issuer, for messages: `jwt`. */
+  /** The configuration section of the issuer, for messages: `jwt`. */
   readonly section: string;
-  /** Authorities, PEM, for the URL; and a file with the bearer token that it wants. */
+  /** A PEM file with the CAs of the URL, and a file with the bearer token to send. */
   readonly caFile?: string | undefined;
   readonly tokenFile?: string | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
-/** Finds keys in the JSON Web Key Set at a URL. While the URL gives none, the last ones stay in use for a day. */
+/** Finds keys in the JSON Web Key Set at a URL. During an outage, the cached keys stay in use for a day. */
 export function remoteKeys(options: RemoteKeysOptions): JWTVerifyGetKey {
   const { jwks, section, clock, logger } = options;
   let last: { readonly text: string; readonly at: number } | undefined;
-  /** Why the URL gave no keys the last time. */
+  /** The error of the last fetch, if it failed. */
   let outage: unknown;
   let loggedWarning: string | undefined;
   const fetchOrKeep = async (url: string, { signal }: { signal: AbortSignal }): Promise<Response> => {
@@ -66,7 +66,7 @@ export function remoteKeys(options: RemoteKeysOptions): JWTVerifyGetKey {
     try {
       return await keys(header, token);
     } catch (error) {
-      // It may be a new key.
+      // During an outage, an unknown key may be a new one, so the caller should retry.
       throw error instanceof errors.JWKSNoMatchingKey ? (outage ?? error) : error;
     }
   };
@@ -86,7 +86,7 @@ function reasonOf(error: unknown): string {
   return attempts.map(messageOf).join('; ');
 }
 
-/** Node's own fetch knows neither the authorities of a cluster nor how much is too much. */
+/** Node's `fetch` has no options for a custom CA or a size limit. */
 function download(
   url: string,
   signal: AbortSignal,

@@ -22,10 +22,10 @@ export interface IssuerOptions {
   readonly audience: readonly string[];
   /** Where its keys are published: a URL or the path of a file. */
   readonly jwks: string;
-  /** For the URL: a PEM file with authorities, and a file with the bearer token to send. */
+  /** For the URL: a PEM file with CAs, and a file with the bearer token to send. */
   readonly caFile?: string | undefined;
   readonly tokenFile?: string | undefined;
-  /** How far its clock may differ from ours, in milliseconds. */
+  /** The tolerated clock skew, in milliseconds. */
   readonly clockSkewMs: number;
   /** Claims that its tokens must have, besides issuer and audience. */
   readonly requiredClaims?: RequiredClaims;
@@ -67,7 +67,7 @@ export class JwtIssuer {
   }
 
   /**
-   * Verifies a token and returns its holder.
+   * Verifies a token and returns its principal.
    *
    * @throws HubError `unauthenticated`, explaining what is wrong with the token, or `unavailable` if the keys can't be
    *   fetched.
@@ -96,7 +96,7 @@ export class JwtIssuer {
       return (await jwtVerify(token, this.remote ?? this.file!.value, expected)).payload;
     } catch (error) {
       if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error;
-      // The token does not name its key.
+      // The token has no `kid`, so each key is tried.
       for await (const key of error) {
         try {
           return (await jwtVerify(token, key, expected)).payload;
@@ -129,7 +129,7 @@ export class JwtIssuer {
     if (typeof name !== 'string') {
       throw new HubError(
         'unauthenticated',
-        `the token has no claim ${nameClaim} that is a text (${section}.nameClaim); ask its issuer for one`,
+        `the token's claim ${nameClaim} is missing or not a string (${section}.nameClaim)`,
       );
     }
     const claimed = claimAt(payload, groupsClaim);
@@ -142,14 +142,14 @@ export class JwtIssuer {
       if (said !== undefined && typeof said !== 'string') {
         throw new HubError(
           'unauthenticated',
-          `the claim ${namespaces} of the token is no text (${section}.namespaceClaim)`,
+          `the token's claim ${namespaces} is not a string (${section}.namespaceClaim)`,
         );
       }
       return principal(source, name, { groups, namespace: namespaceCalled(said), expiresAt });
     }
     const [namespace = '', account, ...more] = name.slice(SERVICE_ACCOUNT.length).split(':');
     if (!name.startsWith(SERVICE_ACCOUNT) || !account || more.length > 0) {
-      throw new HubError('unauthenticated', 'the token is not one of a Kubernetes service account');
+      throw new HubError('unauthenticated', 'the token is not a Kubernetes service account token');
     }
     return principal(source, `${namespace}/${account}`, {
       groups: [`serviceaccounts:${namespace}`],
@@ -180,7 +180,7 @@ function readKeys(text: string, what: string): JWTVerifyGetKey {
   try {
     return createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
   } catch (cause) {
-    throw new HubError('invalid', `${what} is no JSON Web Key Set: {"keys": […]}`, { cause });
+    throw new HubError('invalid', `${what} is not a JSON Web Key Set: {"keys": […]}`, { cause });
   }
 }
 
@@ -190,18 +190,18 @@ function refusal(error: unknown, section: string): HubError {
     return because('the token has expired; get a new one from its issuer');
   if (error instanceof errors.JWTClaimValidationFailed) {
     return because(
-      `the token is not for this broker: its claim ${error.claim} is not what ${section} asks for`,
+      `the token is not for this broker: its claim ${error.claim} does not match the ${section} configuration`,
     );
   }
   if (error instanceof errors.JWKSNoMatchingKey) {
-    return because(`the token is signed with a key that is not among those of ${section}.jwks`);
+    return because(`the token is signed with a key that is not in ${section}.jwks`);
   }
   if (error instanceof errors.JWTInvalid || error instanceof errors.JWSInvalid)
     return because('the token is malformed');
   if (error instanceof errors.JWSSignatureVerificationFailed)
-    return because('the signature of the token is wrong');
+    return because("the token's signature is invalid");
   if (error instanceof errors.JOSEAlgNotAllowed || error instanceof errors.JOSENotSupported) {
-    return because('the token is signed in a way that is not accepted');
+    return because("the token's signature algorithm is not supported");
   }
   return new HubError(
     'unavailable',

@@ -9,7 +9,7 @@ import { principal } from './policy/principal.ts';
 /** The stored form of a token, from which the token can't be recovered. */
 const HASHED = /^sha256:([0-9a-f]{64})$/;
 
-/** The holders of tokens, by the hash of the token. */
+/** Principals by the hash of their token. */
 export type Tokens = ReadonlyMap<string, Principal>;
 
 /** The hash of a token in the format of token files. A fast hash is enough because tokens are long and random. */
@@ -17,7 +17,7 @@ export function hashedToken(token: string): string {
   return `sha256:${digestOf(token)}`;
 }
 
-/** The tokens listed in the configuration itself. Each holder is named after the first digits of the hash. */
+/** The tokens listed in the configuration itself. Each principal is named after the first digits of the hash. */
 export function listedTokens(tokens: readonly string[], role: Role): Tokens {
   return new Map(tokens.map((token) => entryOf(digestOf(token), [], role)));
 }
@@ -42,14 +42,14 @@ export function readTokens(text: string, role: Role, what: string): Tokens {
 }
 
 /**
- * The holder of a token, or `undefined` if it is unknown. The lookup compares hashes, so its duration reveals nothing
- * about other tokens.
+ * The principal of a token, or `undefined` if the token is unknown. The lookup compares hashes, so its timing reveals
+ * nothing about other tokens.
  */
 export function holderOf(tokens: Tokens, token: string): Principal | undefined {
   return tokens.get(digestOf(token));
 }
 
-/** Whether any holder of a token is in a namespace other than the default one. */
+/** Whether any token belongs to a namespace other than the default one. */
 export function showNamespaces(tokens: Tokens): boolean {
   for (const { namespace } of tokens.values()) if (namespace !== DEFAULT_NAMESPACE) return true;
   return false;

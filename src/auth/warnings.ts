@@ -1,7 +1,7 @@
 import type { Config } from '../config/schema.ts';
 import { isLoopbackHost } from './authenticator.ts';
 
-/** Warnings about settings that are valid, but may admit more callers than intended. A broker logs them at start. */
+/** Warnings about settings that are valid, but may accept more callers than intended. A broker logs them at start. */
 export function accessWarnings(config: Config): readonly string[] {
   return [adminTokensWarning(config), jwtWarning(config)].filter((warning) => warning !== undefined);
 }
@@ -15,7 +15,8 @@ function adminTokensWarning({ auth, grpc, http }: Config): string | undefined {
   };
   const exposed = Object.entries(hosts).flatMap(([key, host]) => (isLoopbackHost(host) ? [] : key));
   if (exposed.length === 0) return undefined;
-  const permissions = auth.policyFile === undefined ? 'is an administrator' : 'has the rights of "loopback"';
+  const permissions =
+    auth.policyFile === undefined ? 'is an administrator' : 'has the permissions of "loopback"';
   return (
     `the broker listens beyond loopback (${exposed.join(', ')}) without admin tokens: every connection from ` +
     `127.0.0.1 or ::1 ${permissions}, including those of a TCP proxy or sidecar; set auth.adminTokens or auth.adminTokensFile`

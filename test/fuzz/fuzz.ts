@@ -20,10 +20,10 @@ import { messageOf, mutated, pick } from './mutate.ts';
 
 const METHODS: readonly DescMethod[] = [Broker, Admin, EventBus]
   .flatMap((service): readonly DescMethod[] => service.methods)
-  // It would end what is tried.
+  // Draining would stop the broker under test.
   .filter(({ name }) => name !== 'Drain');
 const CALL_MS = 500;
-/** An answer that takes longer never comes. */
+/** A response that takes longer counts as a hang. */
 const HANG_MS = 60_000;
 const MAX_GROWTH = 512 * 2 ** 20;
 
@@ -45,7 +45,7 @@ const NAMESPACES = `namespaces:
   - { name: '*', limits: { tasksPerSecond: 100 } }
 `;
 
-/** A broker that is fed whatever comes; each case comes from its seed alone. */
+/** Feeds random input to a broker. Each case depends only on its seed. */
 export class Fuzz {
   private readonly broker: ServeProcess;
   private readonly dir: string;
@@ -78,16 +78,16 @@ export class Fuzz {
     this.client = new Client(broker.grpc, credentials.createInsecure());
   }
 
-  /** @throws Error which says what the case did that must not be. */
+  /** @throws Error that describes how the case has failed. */
   async run(seed: number): Promise<void> {
     const random = new SeededRandom(seed);
     const kinds = [this.call, this.session, this.http2, this.http, this.config, this.policy, this.namespaces];
     const kind = pick(random, kinds);
     await inTime(kind.call(this, random), kind.name);
-    if (!this.broker.running) throw new Error(`the broker has ended: ${this.broker.stderr.slice(-2000)}`);
+    if (!this.broker.running) throw new Error(`the broker exited: ${this.broker.stderr.slice(-2000)}`);
   }
 
-  /** @throws Error if the broker does no work any more, or has grown. */
+  /** @throws Error if the broker no longer processes tasks, or its memory has grown too much. */
   async check(): Promise<void> {
     const work = async (): Promise<void> => {
       const hub = await connect({ address: this.broker.grpc });
@@ -99,14 +99,14 @@ export class Fuzz {
     };
     await inTime(work(), 'an honest client');
     const grown = this.memory === 0 ? 0 : (await this.resident()) - this.memory;
-    if (grown > MAX_GROWTH) throw new Error(`the broker has grown by ${Math.round(grown / 2 ** 20)} MiB`);
+    if (grown > MAX_GROWTH) throw new Error(`the broker's memory grew by ${Math.round(grown / 2 ** 20)} MiB`);
   }
 
   async end(): Promise<void> {
     this.client.close();
     const { code, stderr } = await this.broker.end('SIGTERM');
     rmSync(this.dir, { recursive: true, force: true });
-    if (code !== 0) throw new Error(`the broker has ended with ${code}: ${stderr.slice(-2000)}`);
+    if (code !== 0) throw new Error(`the broker exited with ${code}: ${stderr.slice(-2000)}`);
   }
 
   private async resident(): Promise<number> {
@@ -114,13 +114,13 @@ export class Fuzz {
     return Number(/^process_resident_memory_bytes (\S+)$/m.exec(text)?.[1]);
   }
 
-  /** A method, with a message that it might get, and then some bytes of it changed. */
+  /** Calls a random method with a mutated message. */
   private call(random: SeededRandom): Promise<void> {
     const method = pick(random, METHODS);
     return this.send(method, [mutated(random, messageOf(random, method.input))]);
   }
 
-  /** Frames of a session: hello, and then anything. */
+  /** Sends a hello, and then random session frames. */
   private session(random: SeededRandom): Promise<void> {
     const frames = Array.from({ length: random.below(8) }, () =>
       mutated(random, messageOf(random, ClientFrameSchema)),
@@ -150,7 +150,7 @@ export class Fuzz {
     });
   }
 
-  /** Frames of HTTP/2 that make sense one by one, in any order, and then some bytes of them changed. */
+  /** Sends well-formed HTTP/2 frames in random order, with some bytes mutated. */
   private http2(random: SeededRandom): Promise<void> {
     const parts: Buffer[] = [];
     for (let frames = random.below(20); frames > 0; frames--) {
@@ -195,7 +195,7 @@ export class Fuzz {
     return this.raw(this.broker.http, [mutated(random, Buffer.from(text))]);
   }
 
-  /** Says it, and waits for the end of the connection. */
+  /** Sends the bytes, and waits until the connection closes. */
   private raw(address: string, parts: readonly Buffer[]): Promise<void> {
     const [host, port] = address.split(':') as [string, string];
     return new Promise((resolve) => {
@@ -224,7 +224,7 @@ export class Fuzz {
   }
 }
 
-/** Whatever is wrong must be said as an error that is meant for people. */
+/** Invalid input must cause a HubError other than `internal`. */
 function refusedOrNot(act: () => unknown): Promise<void> {
   try {
     act();
@@ -237,7 +237,7 @@ function refusedOrNot(act: () => unknown): Promise<void> {
 async function inTime(work: Promise<void>, what: string): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`${what}: no end after ${HANG_MS / 1000} s`)), HANG_MS);
+    timer = setTimeout(() => reject(new Error(`${what}: timed out after ${HANG_MS / 1000} s`)), HANG_MS);
   });
   try {
     await Promise.race([work, late]);

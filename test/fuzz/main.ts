@@ -17,7 +17,7 @@ const first = values.seed === undefined ? Date.now() % 2 ** 31 : Number(values.s
 const cases = values.cases === undefined ? Infinity : Number(values.cases);
 const until = values.cases === undefined ? Date.now() + durationMs : Infinity;
 
-console.log(`Seeds from ${first} on.`);
+console.log(`Starting at seed ${first}.`);
 const fuzz = await Fuzz.start();
 let seed = first;
 try {
@@ -27,7 +27,7 @@ try {
   }
   await fuzz.check();
   await fuzz.end();
-  console.log(`${seed - first} cases, and nothing has happened.`);
+  console.log(`${seed - first} cases passed.`);
 } catch (error) {
   console.error(`Seed ${seed} (or one of the ${CHECK_EVERY} before it):`, error);
   console.error(

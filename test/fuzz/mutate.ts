@@ -18,12 +18,12 @@ const TEXTS = [
 ];
 const NUMBERS = [0, 1, -1, 2, 99, 2n ** 31n, 2n ** 32n - 1n, 2n ** 53n, 2n ** 63n - 1n, 2n ** 64n - 1n];
 
-/** One of the items. */
+/** A random item. */
 export function pick<T>(random: SeededRandom, items: readonly T[]): T {
   return items[random.below(items.length)]!;
 }
 
-/** A message that its schema could mean, with values that nobody should: the fields that exist, in any number. */
+/** A random message with the fields of its schema, in any number and with extreme values. */
 export function messageOf(random: SeededRandom, schema: DescMessage, depth = 0): Buffer {
   const parts: Buffer[] = [];
   for (let fields = random.below(6); fields > 0 && schema.fields.length > 0; fields--) {
@@ -32,7 +32,7 @@ export function messageOf(random: SeededRandom, schema: DescMessage, depth = 0):
   return Buffer.concat(parts);
 }
 
-/** The same bytes, of which some are others, gone, or there twice. */
+/** A copy in which some bytes are changed, removed or duplicated. */
 export function mutated(random: SeededRandom, bytes: Buffer): Buffer {
   let result = bytes;
   for (let changes = random.below(4); changes > 0; changes--) {
@@ -54,7 +54,7 @@ export function mutated(random: SeededRandom, bytes: Buffer): Buffer {
 }
 
 function fieldOf(random: SeededRandom, field: DescField, depth: number): Buffer {
-  // Now and then a value of another kind than the schema says.
+  // Occasionally uses the wrong wire type.
   if (random.chance(0.05)) return random.chance(0.5) ? count(field.number, 1) : part(field.number, 'other');
   if (field.message !== undefined && field.fieldKind !== 'map') {
     return part(field.number, depth > 4 ? Buffer.alloc(0) : messageOf(random, field.message, depth + 1));

@@ -9,7 +9,7 @@ import { VirtualClock } from '../support/clock.ts';
 
 const hub = brokers();
 
-test('the log says where a fault of the broker has happened, once a minute for each place, whatever the clock does', async () => {
+test('an internal error is logged with its stack once a minute per code location, even if the clock is set back', async () => {
   const broker = await hub.start();
   const clock = new VirtualClock();
   const stacks: unknown[] = [];
@@ -29,7 +29,7 @@ test('the log says where a fault of the broker has happened, once a minute for e
     expect((await publish()).ack?.refused).toMatchObject([{ code: 13 }, { code: 13 }]);
     for (let times = 0; times < 2; times++)
       await expect(broker.call(Admin.method.getPlacement, {})).rejects.toMatchObject({ code: 13 });
-    const places = [expect.stringContaining('Atlas.publishing'), expect.stringContaining('.placing')];
+    const places = [expect.stringContaining('.publishing'), expect.stringContaining('.placing')];
     expect(stacks).toEqual(places);
     clock.advance(60_000);
     await publish();

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { Fuzz } from '../fuzz/fuzz.ts';
 
-/** Enough to see that it works; make fuzz does it for as long as you like. */
+/** A smoke test. `make fuzz` runs for any duration. */
 const CASES = 150;
 
 let fuzz: Fuzz;
@@ -10,7 +10,7 @@ beforeAll(async () => {
 });
 afterAll(() => fuzz.end());
 
-test('whatever comes ends in an answer, and the broker works on', async () => {
+test('random input always gets a response, and the broker keeps working', async () => {
   for (let seed = 1; seed <= CASES; seed += 10) {
     const some = Array.from({ length: 10 }, (_, index) =>
       fuzz.run(seed + index).catch((error: unknown) => ({ seed: seed + index, error })),

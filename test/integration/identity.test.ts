@@ -43,7 +43,7 @@ function start(settings: Settings = {}, jwks = put('keys.json', keySet(signer)))
   return running.start({ jwt: { issuer: ISSUER, jwks, clockSkewMs: '0' }, ...settings });
 }
 
-/** The status of a call of somebody with that token. */
+/** The status of a call with that token. */
 async function enter(broker: TestBroker, token: string): Promise<{ code: number; details: string }> {
   const call = broker.call(Broker.method.locate, { mailbox: 'x' }, { authorization: `Bearer ${token}` });
   return call.then(
@@ -52,31 +52,31 @@ async function enter(broker: TestBroker, token: string): Promise<{ code: number;
   );
 }
 
-describe('a token of an issuer', () => {
-  test('lets its holder in', async () => {
+describe('JWT authentication', () => {
+  test('a valid JWT is accepted', async () => {
     const broker = await start();
     expect(await enter(broker, await signer.sign('alice'))).toEqual({ code: OK, details: '' });
   });
 
   test.each<[string, () => Promise<string> | string, RegExp]>([
     ['has expired', () => signer.sign('alice', { expires: -5 }), /expired/],
-    ['is for somebody else', () => signer.sign('alice', { audience: 'bank' }), /its claim aud/],
-    ['is of another issuer', () => signer.sign('alice', { issuer: 'https://evil' }), /does not trust/],
-    ['is signed by another', async () => (await Signer.make('one')).sign('alice'), /signature .* is wrong/],
-    ['has a key that is not known', async () => (await Signer.make('two')).sign('alice'), /not among those/],
+    ['has another audience', () => signer.sign('alice', { audience: 'bank' }), /its claim aud/],
+    ['is from another issuer', () => signer.sign('alice', { issuer: 'https://evil' }), /does not trust/],
+    ['has a forged signature', async () => (await Signer.make('one')).sign('alice'), /signature is invalid/],
+    ['has an unknown key', async () => (await Signer.make('two')).sign('alice'), /key that is not in/],
     ['has no name', () => signer.sign(''), /name or a group/],
     ['has a name with control characters', () => signer.sign('a\nb'), /name or a group/],
     ['is not signed', () => `${b64({ alg: 'none' })}.${b64({ iss: ISSUER, sub: 'a', exp: 9e9 })}.`, /token/],
-    ['is none', () => 'some-token-01234567', /not known/],
-    ['is nearly one', () => 'a.b.c', /not known/],
-  ])('that %s lets nobody in, and says why', async (_, token, reason) => {
+    ['is not a JWT', () => 'some-token-01234567', /not known/],
+    ['only looks like a JWT', () => 'a.b.c', /not known/],
+  ])('a token that %s is rejected with the reason', async (_, token, reason) => {
     const broker = await start();
     const { code, details } = await enter(broker, await token());
     expect(code).toBe(UNAUTHENTICATED);
     expect(details).toMatch(reason);
   });
 
-  test('is checked by the keys that are in the file now', async () => {
+  test('a JWT is verified with the current keys of the JWKS file', async () => {
     const broker = await start();
     const next = await Signer.make('two');
     expect((await enter(broker, await next.sign('alice'))).code).toBe(UNAUTHENTICATED);
@@ -85,14 +85,14 @@ describe('a token of an issuer', () => {
     expect((await enter(broker, await signer.sign('bob'))).code).toBe(OK);
   });
 
-  test('works beside static tokens', async () => {
+  test('JWTs and static tokens can be combined', async () => {
     const broker = await start({ auth: { tokens: 'static-token-012345' } });
     expect((await enter(broker, 'static-token-012345')).code).toBe(OK);
     expect((await enter(broker, await signer.sign('alice'))).code).toBe(OK);
   });
 });
 
-describe('keys at a URL', () => {
+describe('a JWKS URL', () => {
   let server: Server;
   let shown: string;
   let asked: number;
@@ -113,7 +113,7 @@ describe('keys at a URL', () => {
 
   const url = (): string => `http://127.0.0.1:${(server.address() as AddressInfo).port}/keys`;
 
-  test('are asked for once, and then known', async () => {
+  test('keys are fetched once and cached', async () => {
     const broker = await start({}, url());
     for (const name of ['alice', 'bob', 'carol']) {
       expect((await enter(broker, await signer.sign(name))).code).toBe(OK);
@@ -121,7 +121,7 @@ describe('keys at a URL', () => {
     expect(asked).toBe(1);
   });
 
-  test('are asked for again at most every few seconds, whatever callers show', async () => {
+  test('unknown keys trigger a fetch at most every few seconds', async () => {
     const broker = await start({}, url());
     await enter(broker, await signer.sign('alice'));
     const stranger = await Signer.make('unknown');
@@ -132,15 +132,15 @@ describe('keys at a URL', () => {
     expect(asked).toBeLessThan(20);
   });
 
-  test('that can not be had are told to try again for, and nobody is let in', async () => {
+  test('if the keys cannot be fetched, calls fail with UNAVAILABLE', async () => {
     shown = 'no keys';
     const broker = await start({}, url());
     expect(await enter(broker, await signer.sign('alice'))).toMatchObject({ code: 14 });
   });
 });
 
-describe('when the token of a session expires', () => {
-  test('its client is told to come again with a new one, and else cut off', async () => {
+describe('token expiry', () => {
+  test('a session whose token expires is told to reconnect, and is closed if it does not', async () => {
     const broker = await start({ session: { heartbeatMs: '50ms', graceMs: '300ms' } });
     const agent = await Agent.connect(broker, {}, await signer.sign('alice', { expires: 2 }));
     const { reason, draining } = await agent.goAways.next();
@@ -153,7 +153,7 @@ describe('when the token of a session expires', () => {
     expect(details).toContain('expired');
   });
 
-  test('a client with a new one goes on with what it holds', async () => {
+  test('a client that reconnects with a new token keeps its leases', async () => {
     const checking: Settings = { session: { heartbeatMs: '50ms' } };
     const broker = await start(checking);
     const policy = put('policy.yaml', `rules: [{ who: ['jwt:alice'], be: [worker], publish: [worker] }]`);
@@ -186,7 +186,7 @@ describe('when the token of a session expires', () => {
   });
 });
 
-test('a service account of Kubernetes is called by its namespace and name', async () => {
+test('the principal of a Kubernetes service account has its namespace and name', async () => {
   const jwks = put('keys.json', keySet(signer));
   const policyFile = put(
     'policy.yaml',
@@ -221,7 +221,7 @@ describe('a client certificate', () => {
     ['cn', 'cert:agent-7'],
     ['dns', 'cert:seven.example.org'],
     ['uri', 'cert:spiffe://example.org/agent/7'],
-  ])('is called by its %s', async (part, principal) => {
+  ])('the principal is named after the %s of the certificate', async (part, principal) => {
     const server = authority.issue();
     const broker = await running.start({
       tls: {

@@ -8,7 +8,7 @@ import { NatsServer } from '../support/nats-server.ts';
 
 const { start } = brokers();
 const before = getServers();
-/** A DNS server that never answers, and what it was asked. */
+/** A DNS server that never answers, and the queries that it received. */
 const dns = createSocket('udp4');
 const asked: Buffer[] = [];
 
@@ -24,7 +24,7 @@ afterAll(() => {
   dns.close();
 });
 
-test('localhost is found without the DNS, by brokers that look for NATS and by clients that look for a broker', async () => {
+test('brokers and clients resolve localhost without a DNS query', async () => {
   await using stack = new AsyncDisposableStack();
   const nats = stack.adopt(await NatsServer.start(), (server) => server.remove());
   const { embedded } = await start({

@@ -9,7 +9,7 @@ import { silent } from '../../src/std/logger.ts';
 import { freePort } from '../support/nats-server.ts';
 
 test.each(['grpc-port', 'http-port', 'http-private-port'])(
-  'a broker whose %s is taken lets go of everything that it had opened',
+  'a broker whose %s is in use releases everything that it had opened',
   async (taken) => {
     const http = String(await freePort());
     const dir = mkdtempSync(join(tmpdir(), 'agenthub-port-'));

@@ -43,21 +43,21 @@ async function letsIn(broker: TestBroker, token: string): Promise<boolean> {
   );
 }
 
-/** How many were refused so far. */
+/** The number of denied calls so far. */
 async function refused({ embedded }: TestBroker): Promise<number> {
   const text = await (await fetch(`http://127.0.0.1:${embedded.httpPort}/metrics`)).text();
   const values = [...text.matchAll(/^agenthub_denied_total\S* (\d+)/gm)].map(([, value]) => Number(value));
   return values.reduce((sum, value) => sum + value, 0);
 }
 
-/** It goes on: as many results again as there are lanes, several times over. */
+/** Waits until the load has completed 50 more tasks. */
 async function goesOn(load: SteadyLoad): Promise<void> {
   const before = load.done;
   await until(() => load.done > before + 50);
 }
 
-describe('under load, with no task lost and nobody refused who may come in', () => {
-  test('bearer tokens are exchanged: both lines for a while, then the new one', async () => {
+describe('credential rotation under load', () => {
+  test('rotating a static token with an overlap loses no task and denies no call', async () => {
     const [old, fresh] = ['the-former-token-of-planners', 'the-new-token-of-planners'];
     const tokensFile = put('tokens', `${old} planner\n`);
     const broker = await start({ auth: { tokensFile }, metrics: { public: true } });
@@ -84,7 +84,7 @@ describe('under load, with no task lost and nobody refused who may come in', () 
     expect(await refused(broker)).toBe(asked);
   }, 60_000);
 
-  test('an issuer exchanges its keys, while tokens expire all the time', async () => {
+  test('rotating the keys of an issuer while tokens keep expiring loses no task and denies no call', async () => {
     const [one, two] = [await Signer.make('one'), await Signer.make('two')];
     const jwks = put('keys.json', keySet(one));
     const broker = await start({
@@ -105,19 +105,19 @@ describe('under load, with no task lost and nobody refused who may come in', () 
     await until(() => letsIn(broker, fromTwo));
     const before = await refused(broker);
     signer = two;
-    // Whoever has one of the first by now comes back with one of the second.
+    // Clients with a token of the first key reconnect with a token of the second.
     const connections = asked;
     await until(() => asked >= connections + 2);
     expect(await refused(broker)).toBe(before);
     put('keys.json', keySet(two));
-    // Another one each time: what was verified once is believed for a while.
+    // A new token each time, because verified tokens are cached.
     await until(async () => !(await letsIn(broker, await one.sign('probe', { expires: 600 }))));
     await goesOn(load);
     expect(await load.stop()).toBeGreaterThan(100);
   }, 60_000);
 });
 
-test('a worker on the command line comes back with the token that its file has now', async () => {
+test('a CLI worker reconnects with the current token of its token file', async () => {
   const [old, fresh] = ['the-former-token-of-workers', 'the-new-token-of-workers'];
   const broker = await start({
     auth: { tokensFile: put('tokens', old), adminTokens: 'an-administrator-0123' },

@@ -29,7 +29,7 @@ afterEach(async () => {
   for (const secret of secrets.splice(0)) secret.remove();
 });
 
-/** A broker whose certificate is that of the server, until it changes. */
+/** Starts a broker with the `server` certificate. */
 async function encrypted(
   tls: Settings & { mutual?: boolean } = {},
 ): Promise<{ broker: TestBroker; secret: MountedSecret }> {
@@ -55,7 +55,7 @@ async function hubOf(
   return hub;
 }
 
-/** Who is not let in tries again until it has had enough. */
+/** A rejected client retries until its connect timeout. */
 async function refused(broker: TestBroker, tls: ConnectOptions['tls'] = {}): Promise<void> {
   await expect(hubOf(broker, tls, 300)).rejects.toMatchObject({ code: 'unavailable' });
 }
@@ -64,7 +64,7 @@ async function lives(hub: Hub): Promise<void> {
   expect(await hub.publish({ to: 'x' })).toMatchObject({ mailbox: 'x' });
 }
 
-/** The certificate that a new connection is shown. */
+/** The certificate that the broker presents to a new connection. */
 function shown(port: number, ALPNProtocols: string[] = ['h2']): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket: TLSSocket = connectTls(
@@ -97,63 +97,66 @@ const reloads = (broker: TestBroker, result: string): Promise<number | undefined
   metric(broker, `agenthub_tls_reloads_total{result="${result}"}`);
 
 describe('client certificates', () => {
-  test('are required if there are authorities for them', async () => {
+  test('a client certificate is required if a client CA is configured', async () => {
     const { broker } = await encrypted({ mutual: true });
     await lives(await hubOf(broker, agent));
     await refused(broker);
     await refused(broker, stranger.issue());
   });
 
-  test('may be shown, or not, if they are requested only', async () => {
+  test('a client certificate is optional if it is only requested', async () => {
     const { broker } = await encrypted({ mutual: true, clientCertificates: 'request' });
     await lives(await hubOf(broker, agent));
     await lives(await hubOf(broker));
   });
 
-  test('are never required where the health of a broker is asked for', async () => {
+  test('health checks never require a client certificate', async () => {
     const { broker } = await encrypted({ mutual: true });
     expect(await metric(broker, 'agenthub_sessions')).toBe(0);
   });
 });
 
-describe('what is encrypted', () => {
-  test.each(['grpcPort', 'httpPort'] as const)('on %s is so with TLS 1.2 at least', async (port) => {
-    const { broker } = await encrypted();
-    const agreed = (version: 'TLSv1.1' | 'TLSv1.2' | 'TLSv1.3', ciphers?: string): Promise<string | null> =>
-      new Promise((resolve, reject) => {
-        const socket: TLSSocket = connectTls(
-          {
-            host: '127.0.0.1',
-            port: broker.embedded[port],
-            ca: authority.cert,
-            ALPNProtocols: ['h2', 'http/1.1'],
-            minVersion: version,
-            maxVersion: version,
-            // OpenSSL by itself offers nothing so old any more.
-            ciphers: ciphers ?? 'DEFAULT@SECLEVEL=0',
-          },
-          () => {
-            resolve(socket.getProtocol());
-            socket.destroy();
-          },
-        );
-        socket.on('error', reject);
-      });
-    expect(await agreed('TLSv1.3')).toBe('TLSv1.3');
-    expect(await agreed('TLSv1.2')).toBe('TLSv1.2');
-    await expect(agreed('TLSv1.1')).rejects.toThrow();
-    // No forward secrecy; no authenticated encryption.
-    await expect(agreed('TLSv1.2', 'AES128-GCM-SHA256')).rejects.toThrow();
-    await expect(agreed('TLSv1.2', 'ECDHE-ECDSA-AES128-SHA256')).rejects.toThrow();
-  });
+describe('server TLS', () => {
+  test.each(['grpcPort', 'httpPort'] as const)(
+    '%s requires TLS 1.2 or later, with strong cipher suites',
+    async (port) => {
+      const { broker } = await encrypted();
+      const agreed = (version: 'TLSv1.1' | 'TLSv1.2' | 'TLSv1.3', ciphers?: string): Promise<string | null> =>
+        new Promise((resolve, reject) => {
+          const socket: TLSSocket = connectTls(
+            {
+              host: '127.0.0.1',
+              port: broker.embedded[port],
+              ca: authority.cert,
+              ALPNProtocols: ['h2', 'http/1.1'],
+              minVersion: version,
+              maxVersion: version,
+              // By default, OpenSSL does not offer versions this old.
+              ciphers: ciphers ?? 'DEFAULT@SECLEVEL=0',
+            },
+            () => {
+              resolve(socket.getProtocol());
+              socket.destroy();
+            },
+          );
+          socket.on('error', reject);
+        });
+      expect(await agreed('TLSv1.3')).toBe('TLSv1.3');
+      expect(await agreed('TLSv1.2')).toBe('TLSv1.2');
+      await expect(agreed('TLSv1.1')).rejects.toThrow();
+      // No forward secrecy; no authenticated encryption.
+      await expect(agreed('TLSv1.2', 'AES128-GCM-SHA256')).rejects.toThrow();
+      await expect(agreed('TLSv1.2', 'ECDHE-ECDSA-AES128-SHA256')).rejects.toThrow();
+    },
+  );
 
-  test('and from another broker than its name says is not believed', async () => {
+  test('a client rejects a broker whose certificate does not match the expected name', async () => {
     const { broker } = await encrypted();
     await lives(await hubOf(broker, { serverName: 'localhost' }));
     await refused(broker, { serverName: 'elsewhere' });
   });
 
-  test('a broker does not start with what it can not use, and says which file of which key it is', async () => {
+  test('a broker does not start with invalid TLS files, and names the file and the configuration key', async () => {
     const wrong = new MountedSecret({ cert: server.cert, key: renewed.key });
     secrets.push(wrong);
     const { certFile, keyFile } = wrong;
@@ -165,8 +168,8 @@ describe('what is encrypted', () => {
   });
 });
 
-describe('certificates that are renewed', () => {
-  test('are shown to new connections, on both ports; sessions stay', async () => {
+describe('certificate rotation', () => {
+  test('new connections on both ports get a renewed certificate, and sessions continue', async () => {
     const { broker, secret } = await encrypted();
     const states: string[] = [];
     const { grpcPort, httpPort } = broker.embedded;
@@ -187,7 +190,7 @@ describe('certificates that are renewed', () => {
     expect(await metric(broker, 'agenthub_tls_certificate_remaining_seconds')).toBeGreaterThan(29 * 86_400);
   });
 
-  test('and are broken leave the former ones in place, and are counted', async () => {
+  test('invalid new certificates are counted, and the previous ones stay in use', async () => {
     const { broker, secret } = await encrypted();
     secret.write({ cert: renewed.cert, key: server.key }, authority.cert);
     await until(async () => (await reloads(broker, 'refused')) === 1);
@@ -195,7 +198,7 @@ describe('certificates that are renewed', () => {
     await lives(await hubOf(broker));
   });
 
-  test('with other authorities for clients let the former clients in no more, not even by a ticket', async () => {
+  test('after the client CA is replaced, old clients are rejected, even with a TLS session ticket', async () => {
     const { broker, secret } = await encrypted({ mutual: true });
     const { grpcPort } = broker.embedded;
     const other = stranger.issue('other');
@@ -207,7 +210,7 @@ describe('certificates that are renewed', () => {
     await lives(await hubOf(broker, other));
   });
 
-  test('with other authorities for clients end connections that these do not vouch for, and no others', async () => {
+  test('replacing the client CA closes exactly the connections that are no longer trusted', async () => {
     const { broker, secret } = await encrypted({ mutual: true });
     const both = `${authority.cert}${stranger.cert}`;
     secret.write(server, both);
@@ -228,7 +231,7 @@ describe('certificates that are renewed', () => {
     expect(new Set(lost)).toEqual(new Set(['former']));
   });
 
-  test('under load lose no task, and refuse nobody', async () => {
+  test('rotation under load loses no task and rejects no client', async () => {
     const { broker, secret } = await encrypted({ mutual: true });
     let mine = agent;
     const tls = () => ({ ca: authority.cert, ...mine });
@@ -241,7 +244,7 @@ describe('certificates that are renewed', () => {
     for (const [server, client] of rotations(4)) {
       secret.write(server, authority.cert);
       mine = client;
-      // Clients come and go all the time; each must be let in, whichever certificates it meets.
+      // Clients connect continuously, and each must be accepted with either certificate.
       await until(async () => {
         const passing = await hubOf(broker, tls);
         const ids = Array.from({ length: 50 }, () => `t${begun++}`);
@@ -259,7 +262,7 @@ describe('certificates that are renewed', () => {
   });
 });
 
-test('the command line speaks TLS, shows its certificate, and expects a name', async () => {
+test('the CLI uses TLS with a client certificate and an expected server name', async () => {
   const { broker } = await encrypted({ mutual: true });
   const at = ['--broker', `127.0.0.1:${broker.embedded.grpcPort}`];
   const list = ['mailboxes', 'list', ...at, ...flagsFor(broker, agent)];
@@ -271,7 +274,7 @@ test('the command line speaks TLS, shows its certificate, and expects a name', a
   expect(half).toMatchObject({ code: 2, stderr: expect.stringMatching(/client\.keyFile is missing/) });
 });
 
-test('a worker on the command line comes back with its renewed certificate', async () => {
+test('a CLI worker reconnects with its renewed certificate', async () => {
   const { broker, secret } = await encrypted({ mutual: true });
   const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
   const at = ['--broker', `127.0.0.1:${broker.embedded.grpcPort}`, ...flagsFor(broker, agent)];
@@ -301,7 +304,7 @@ function* rotations(count: number): Iterable<readonly [server: Pair, client: Pai
   for (let round = 0; round < count; round++) yield [authority.issue(), authority.issue('agent')];
 }
 
-/** The certificate that a client is shown who shows its own. */
+/** The certificate that the broker presents to a client with a certificate. */
 function shownTo(port: number, client: Pair): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket: TLSSocket = connectTls(
@@ -315,7 +318,7 @@ function shownTo(port: number, client: Pair): Promise<string> {
   });
 }
 
-/** Connects, hears from the server, and gives what lets a client begin without a handshake. */
+/** Connects, waits for data from the server, and returns the TLS session for resumption. */
 function sessionOf(port: number, client: Pair, session?: Buffer): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     let ticket: Buffer | undefined;
@@ -336,7 +339,7 @@ function sessionOf(port: number, client: Pair, session?: Buffer): Promise<Buffer
       ticket = given;
       look();
     });
-    // The server begins to speak only when it has accepted the client.
+    // The server sends data only when it has accepted the client.
     socket.on('data', look);
     socket.on('error', reject);
     socket.on('close', () => reject(new Error('the server has closed the connection')));

@@ -17,7 +17,7 @@ export interface Pair {
   readonly key: string;
 }
 
-/** A certificate authority of its own, made with openssl. Call {@link remove} at the end. */
+/** A test certificate authority, made with openssl. Call {@link remove} at the end. */
 export class Authority {
   /** The authority's own certificate, in PEM. */
   readonly cert: string;
@@ -84,10 +84,7 @@ export class Authority {
   }
 }
 
-/**
- * A Secret as a kubelet mounts it: the files are links into a folder that is itself a link, which is swapped
- * atomically.
- */
+/** A Secret as the kubelet mounts it: the files are symlinks into a directory symlink, which is swapped atomically. */
 export class MountedSecret {
   readonly certFile: string;
   readonly keyFile: string;

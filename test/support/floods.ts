@@ -13,7 +13,7 @@ import {
   uint32,
 } from './http2.ts';
 
-/** Makes what a connection is flooded with, round by round. The first round may open what the others need. */
+/** Returns the frames of one round of a flood. The first round may open a stream for the others. */
 export type Flood = (round: number) => Buffer;
 
 const CONNECT = headerBlock(callHeaders(pathOf(Broker.method.connect)));
@@ -31,7 +31,7 @@ const calls =
       return Buffer.concat([frame(Frame.headers, END_HEADERS, stream, CONNECT), follow(stream)]);
     });
 
-/** Floods of frames that are valid one by one. */
+/** Floods of frames that are each well-formed. */
 export const floods = {
   openCalls: calls(() => Buffer.alloc(0)),
   /** CVE-2023-44487 */
@@ -56,7 +56,7 @@ export async function flood(connection: RawConnection, make: Flood): Promise<voi
   for (let round = 0; !connection.isClosed; round++) await connection.write(make(round));
 }
 
-/** Begins `count` large messages, and completes none. What the broker doesn't read stays in this process. */
+/** Starts `count` large messages, and completes none. Bytes that the broker doesn't read stay in this process. */
 export async function hoard(connection: RawConnection, count: number): Promise<void> {
   const chunk = Buffer.alloc(16_384);
   const first = grpcMessage(chunk.subarray(5), { length: 4 * 2 ** 20 });

@@ -2,7 +2,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { until } from './inbox.ts';
 
-/** A requester and a worker that go on with their work while a test does something else. */
+/** A requester and a worker that keep working in the background of a test. */
 export class HonestClients {
   private readonly requester: Hub;
   private readonly worker: Hub;

@@ -90,7 +90,7 @@ export function uint32(value: number): Buffer {
   return bytes;
 }
 
-/** A connection on which a test sends whatever bytes it likes. */
+/** A connection on which a test sends arbitrary bytes. */
 export class RawConnection {
   readonly socket: Socket;
   /** Resolves when the connection has ended or broken. */
@@ -98,8 +98,6 @@ export class RawConnection {
   isClosed = false;
   /** Number of frames received, by type. */
   readonly frames = new Map<number, number>();
-  /** The error codes of the GOAWAY frames received. */
-  readonly goaways: number[] = [];
   private rest: Buffer = Buffer.alloc(0);
 
   /** Connects to a port of this machine. Sends the preface and empty settings, unless `greet` is false. */
@@ -162,11 +160,10 @@ export class RawConnection {
       if (bytes.length < 9 + length) break;
       const type = bytes.readUInt8(3);
       this.frames.set(type, (this.frames.get(type) ?? 0) + 1);
-      // A client that does not answer pings is taken for dead.
+      // The broker closes connections that don't answer pings.
       if (type === Frame.ping && (bytes.readUInt8(4) & ACK) === 0) {
         void this.write(frame(Frame.ping, ACK, 0, bytes.subarray(9, 17)));
       }
-      if (type === Frame.goaway) this.goaways.push(bytes.readUInt32BE(9 + 4));
       bytes = bytes.subarray(9 + length);
     }
     this.rest = bytes;

@@ -1,14 +1,14 @@
 import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 
-/** A network between a client and a broker that fails when a test wants it to. */
+/** A TCP proxy between a client and a broker, which injects network faults. */
 export interface Proxy {
   readonly address: string;
   /** Breaks all connections. New ones can be made at once. */
   cut(): void;
-  /** Breaks all connections, and new ones as well until it is called with `false`. */
+  /** Breaks all connections, and refuses new ones until it is called with `false`. */
   shut(isShut: boolean): void;
-  /** Holds back everything on the current connections, without closing them, until it is called with `false`. */
+  /** Stalls the current connections without closing them, until it is called with `false`. */
   stall(stalled: boolean): void;
   close(): Promise<void>;
 }

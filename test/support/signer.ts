@@ -21,7 +21,7 @@ export class Signer {
     this.jwk = jwk;
   }
 
-  /** Without `kid`, neither its key nor its tokens say which key it is. */
+  /** Without `kid`, neither the key nor its tokens have a key id. */
   static async make(kid?: string): Promise<Signer> {
     const { publicKey, privateKey } = await generateKeyPair('ES256');
     return new Signer(kid, privateKey, {

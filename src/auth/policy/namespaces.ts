@@ -33,7 +33,7 @@ const namespaceSchema = z.strictObject({
 
 const documentSchema = z.strictObject({ namespaces: z.array(namespaceSchema).max(MAX_NAMESPACES) });
 
-/** Limits of a namespace; `Infinity`: none of its own. */
+/** Limits of a namespace. `Infinity`: unlimited. */
 export interface NamespaceLimits {
   readonly agents: number;
   readonly sessions: number;
@@ -61,13 +61,13 @@ const UNLIMITED: NamespaceLimits = {
 };
 const NO_TERMS: NamespaceTerms = { weight: 1, limits: UNLIMITED, limited: false };
 
-/** Knows which principal belongs to which namespace, and the limits of each namespace. */
+/** Maps principals to namespaces, and namespaces to their settings. */
 export class Namespaces {
   /** For a broker without configured namespaces. */
   static readonly none = new Namespaces([]);
   private readonly members: readonly { readonly namespace: string; readonly who: Who }[];
   private readonly terms: ReadonlyMap<string, NamespaceTerms>;
-  /** Cache of {@link of}, because the same principals are looked up again and again. */
+  /** Cache of {@link of}, which runs for every call. */
   private readonly known = new WeakMap<object, string>();
 
   private constructor(entries: z.output<typeof documentSchema>['namespaces']) {
@@ -90,7 +90,7 @@ export class Namespaces {
    * Reads the namespaces from a parsed document.
    *
    * @param source name in error messages
-   * @throws HubError `invalid`, listing every mistake with its place.
+   * @throws HubError `invalid`, listing every error with its path.
    */
   static read(document: unknown, source: string): Namespaces {
     const result = documentSchema.safeParse(document ?? {});
@@ -98,7 +98,7 @@ export class Namespaces {
       ? faultsOf(result.data.namespaces)
       : result.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`);
     if (result.success && faults.length === 0) return new Namespaces(result.data.namespaces);
-    throw new HubError('invalid', `${source} does not say namespaces: ${faults.join('; ')}`);
+    throw new HubError('invalid', `${source} is not a valid namespaces file: ${faults.join('; ')}`);
   }
 
   /** Whether no namespaces are configured. */
@@ -129,9 +129,9 @@ export class Namespaces {
 function faultsOf(entries: z.output<typeof documentSchema>['namespaces']): string[] {
   const seen = new Set<string>();
   return entries.flatMap(({ name, who }) => {
-    if (seen.has(name)) return [`${name} is there twice`];
+    if (seen.has(name)) return [`${name} is listed twice`];
     seen.add(name);
-    return name === REST && who.length > 0 ? ['* is no namespace that somebody could be in'] : [];
+    return name === REST && who.length > 0 ? ['the entry * cannot have members (who)'] : [];
   });
 }
 

@@ -15,7 +15,7 @@ const OWN_ACTS: ReadonlySet<string> = new Set([
   'describeCluster',
 ]);
 
-/** What agents may ask an administrator's services for if there is no policy. They may work with all agents anyway. */
+/** Administrative actions that agents may use if there is no policy, in which case they can reach all agents anyway. */
 const OPEN_ACTS: ReadonlySet<string> = new Set(['metrics', 'listAgents']);
 
 /** Size of each cache. A full cache is cleared. */
@@ -36,25 +36,25 @@ export interface AccessDecision {
   readonly allowed: boolean;
   /** Number of the rule that allows it; 0 if none does, or none is needed. */
   readonly rule: number;
-  /** The reason, for people. */
+  /** The reason, human-readable. */
   readonly why: string;
 }
 
-/** Rights that don't depend on rules. */
+/** Permissions that don't depend on rules. */
 type Blanket = 'everything' | 'all but administration' | undefined;
 
 /**
- * The rights of one principal.
+ * The permissions of one principal.
  *
- * Whoever may be an agent also owns its mailboxes: `planner`, `reply:planner`, and the dead letters of both. Whoever
- * works on a capability may also read it. Answers are cached, so asking again is cheap.
+ * A principal that may act as an agent also owns the agent's mailboxes: `planner`, `reply:planner`, and the dead
+ * letters of both. A principal that may work on a capability may also read it. Rule lookups are cached.
  */
 export class Permissions {
   /** Name of the principal. */
   readonly who: string;
-  /** Whether rules apply, so that each task must be checked with {@link publishes}. */
+  /** Whether rules apply, so that each task must be checked with {@link mayPublish}. */
   readonly limited: boolean;
-  /** The only namespace in which it has these rights. */
+  /** The only namespace in which these permissions apply. */
   private readonly namespace: string;
   private readonly blanket: Blanket;
   private readonly source: string;
@@ -81,10 +81,10 @@ export class Permissions {
   }
 
   /**
-   * The rights of a principal under a policy. Without a policy, agents may do everything except administer. With one,
-   * an administrator's token still allows everything.
+   * The permissions of a principal under a policy. Without a policy, agents may do everything except administration.
+   * With a policy, an admin token still allows everything.
    *
-   * @param namespace the only one in which the rights apply. Rules use names without their namespace.
+   * @param namespace the only namespace in which the permissions apply. Rules use unqualified names.
    */
   static of(principal: Principal, policy: Policy | undefined, namespace = principal.namespace): Permissions {
     const { name, role, source } = principal;
@@ -97,7 +97,7 @@ export class Permissions {
     return new Permissions(name, namespace, undefined, policy.source, policy.rulesFor(principal));
   }
 
-  /** Decides whether an action is allowed. Names are those used inside the cluster. */
+  /** Decides whether an action is allowed. Its names are qualified with their namespace. */
   judge(named: Action): AccessDecision {
     const act = this.inside(named);
     if (act === undefined) return { allowed: false, rule: 0, why: 'it is in another namespace' };
@@ -105,7 +105,7 @@ export class Permissions {
       return {
         allowed: false,
         rule: 0,
-        why: 'it concerns all namespaces: only who is in the default one may',
+        why: 'it affects all namespaces, so it requires a principal of the default namespace',
       };
     }
     if (this.blanket === 'everything')
@@ -113,7 +113,7 @@ export class Permissions {
     if (this.blanket !== undefined) {
       return act.verb === 'admin' && !OPEN_ACTS.has(act.resource)
         ? { allowed: false, rule: 0, why: 'only an administrator may' }
-        : { allowed: true, rule: 0, why: 'there is no policy, so agents may' };
+        : { allowed: true, rule: 0, why: 'without a policy, agents may do this' };
     }
     if (act.verb === 'publish' && act.requester !== '' && !this.beRule(act.requester)) {
       return this.denied(`it names ${act.requester} as the requester, which no rule lets ${this.who} be`);
@@ -147,8 +147,8 @@ export class Permissions {
   }
 
   /**
-   * Whether it may publish a task. This is the fast path for rights that are {@link limited}: tasks come in runs, so
-   * the last permitted combination is remembered.
+   * Whether the principal may publish a task. This is the fast path for {@link limited} permissions: consecutive tasks
+   * are usually alike, so the last allowed combination is cached.
    */
   publishes(mailbox: string, type: string, requester: string): boolean {
     if (mailbox === this.lastMailbox && type === this.lastType && requester === this.lastRequester)
@@ -164,24 +164,24 @@ export class Permissions {
     return true;
   }
 
-  /** Whether it may publish tasks of at least one type to a mailbox. */
+  /** Whether the principal may publish tasks of at least one type to a mailbox. */
   reaches(mailbox: string): boolean {
     const name = this.ownName(mailbox);
     return name !== undefined && (!this.limited || this.fitting(name).length > 0);
   }
 
-  /** Whether a mailbox is its own: that of an agent that it may be, or a capability that it may work on. */
+  /** Whether the principal owns a mailbox: that of an agent that it may act as, or a capability that it may work on. */
   owns(mailbox: string): boolean {
     const name = this.ownName(mailbox);
     return name !== undefined && (!this.limited || this.ownRule(name) !== undefined);
   }
 
-  /** Whether it may do everything, in all namespaces. */
+  /** Whether the principal may do everything, in all namespaces. */
   private get unbounded(): boolean {
     return this.blanket === 'everything' && this.namespace === DEFAULT_NAMESPACE;
   }
 
-  /** Whether an administrative action is possible in its namespace. */
+  /** Whether an administrative action is possible in the principal's namespace. */
   private administers(verb: string): boolean {
     return this.namespace === DEFAULT_NAMESPACE || OWN_ACTS.has(verb);
   }
@@ -221,7 +221,7 @@ export class Permissions {
     }
   }
 
-  /** The rule that makes a mailbox its own. A part of a split capability counts as the whole. */
+  /** The rule that makes the principal an owner of a mailbox. A partition counts as its whole capability. */
   private ownRule(part: string): Rule | undefined {
     const mailbox = wholeOf(part);
     return (
@@ -247,7 +247,7 @@ export class Permissions {
     return undefined;
   }
 
-  /** Rules that allow it to publish to a mailbox, if the task type matches. */
+  /** The rules that allow publishing to a mailbox, if the task type matches. */
   private fitting(mailbox: string): readonly Rule[] {
     const known = this.mailboxes.get(mailbox);
     if (known !== undefined) return known;
@@ -262,7 +262,7 @@ export class Permissions {
 
   private denied(why: string | undefined): AccessDecision {
     const { rules, who } = this;
-    // Remote callers read this, so it does not say where the file is.
+    // Remote callers read this message, so it omits the path of the policy file.
     const labels = rules.slice(0, 5).map(({ number }) => number);
     const numbers = `${labels.join(', ')}${rules.length > labels.length ? ', …' : ''}`;
     const which =
@@ -278,7 +278,7 @@ function remember<V>(map: Map<string, V>, key: string, value: V): void {
   map.set(key, value);
 }
 
-/** The mailbox without the suffix of a split capability, such as `~0`. */
+/** The mailbox without its partition suffix, such as `~0`. */
 function wholeOf(mailbox: string): string {
   return laneOf(mailbox)?.base ?? mailbox;
 }
@@ -294,9 +294,11 @@ function wordsOf(act: Action): string {
     case 'work':
       return `work on ${to}`;
     case 'read':
-      return to === BROADCAST ? 'read all mailboxes; name one, or a requester that it may be' : `read ${to}`;
+      return to === BROADCAST
+        ? 'read all mailboxes; name a mailbox, or a requester that it may act as'
+        : `read ${to}`;
     case 'manage':
-      return `cancel, replay or purge what is in ${to}`;
+      return `cancel, replay or purge tasks in ${to}`;
     case 'admin':
       return `administer (${to})`;
   }

@@ -44,7 +44,7 @@ export interface Rule {
 
 /** A list of globs. */
 export class Patterns {
-  /** Whether one of them is `*`, which matches everything. */
+  /** Whether one of the globs is `*`, which matches everything. */
   readonly all: boolean;
   private readonly literals: ReadonlySet<string>;
   private readonly globs: readonly Glob[];
@@ -56,7 +56,7 @@ export class Patterns {
     this.globs = globs.filter(({ literal }) => !literal);
   }
 
-  /** Whether one of the globs matches. A broadcast reaches everybody, so only `*` itself matches it. */
+  /** Whether one of the globs matches. A broadcast reaches every agent, so only `*` itself matches it. */
   matches(text: string): boolean {
     if (this.all || this.literals.has(text)) return true;
     return text !== BROADCAST && this.globs.some((glob) => glob.matches(text));
@@ -80,7 +80,7 @@ export class Who {
   }
 }
 
-/** The rules for who may do what. Everything that no rule grants is refused. */
+/** The authorization rules. Everything that no rule grants is denied. */
 export class Policy {
   /** Name in error messages. */
   readonly source: string;
@@ -113,13 +113,13 @@ export class Policy {
    * Reads a policy from a parsed document.
    *
    * @param source name in error messages
-   * @throws HubError `invalid`, listing every mistake with its place.
+   * @throws HubError `invalid`, listing every error with its path.
    */
   static read(document: unknown, source: string): Policy {
     const result = policySchema.safeParse(document ?? {});
     if (result.success) return new Policy(source, result.data.rules);
     const faults = result.error.issues.map(({ path, message }) => `${spelled(path)}: ${message}`);
-    throw new HubError('invalid', `${source} is no policy: ${faults.join('; ')}`, {
+    throw new HubError('invalid', `${source} is not a valid policy: ${faults.join('; ')}`, {
       field: spelled(result.error.issues[0]?.path ?? []),
     });
   }

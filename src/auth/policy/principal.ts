@@ -15,13 +15,13 @@ export interface Principal {
   /** `token:planner`, `jwt:alice@example.org`, `serviceaccount:default/worker`, `cert:agent-7`, `loopback`, `anonymous`. */
   readonly name: string;
   readonly source: Source;
-  /** Namespace according to its credentials. '': the default one, unless the configuration says otherwise. */
+  /** The namespace from the credentials. '' is the default namespace, unless the namespaces file assigns another. */
   readonly namespace: string;
   /** Groups, which rules can name instead of the principal. */
   readonly groups: readonly string[];
-  /** Decides what it may do if there is no policy. */
+  /** Determines the permissions if there is no policy. */
   readonly role: Role;
-  /** When its credentials expire, in Unix milliseconds; `Infinity`: never. */
+  /** When the credentials expire, in Unix milliseconds; `Infinity`: never. */
   readonly expiresAt: number;
   /** Hash of its static token, if it used one. */
   readonly token?: string | undefined;

@@ -16,7 +16,7 @@ export function reflection(services: readonly DescService[]): Service[] {
   const fileDescriptorProtos = [...files].map(({ proto }) =>
     asBuffer(toBinary(FileDescriptorProtoSchema, proto)),
   );
-  // It expects the output of @grpc/proto-loader, but only reads the file descriptors.
+  // ReflectionService expects the output of @grpc/proto-loader, but only reads the file descriptors.
   const loaded = { all: { fileDescriptorProtos } } as unknown as ConstructorParameters<
     typeof ReflectionService
   >[0];
@@ -30,7 +30,9 @@ export function reflection(services: readonly DescService[]): Service[] {
   return added;
 }
 
-/** Reads the next question when the client has taken the last answer. The package would keep all answers in memory. */
+/**
+ * Adds backpressure: reads the next request only when the last response was sent. The package would buffer them all.
+ */
 function oneByOne(handle: Handler<unknown, unknown>): Handler<unknown, unknown> {
   return (call, respond) => {
     const write = call.write.bind(call);

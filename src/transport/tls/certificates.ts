@@ -22,17 +22,17 @@ export interface TlsContents {
 
 /** The checked PEM files that a server needs for TLS. */
 export interface TlsMaterial {
-  /** The certificate, followed by the intermediate ones. */
+  /** The certificate, followed by its intermediate certificates. */
   readonly cert: Buffer;
   readonly key: Buffer;
-  /** The authorities that sign client certificates. Null if clients don't present any. */
+  /** The CAs that sign client certificates. Null if client certificates are not used. */
   readonly clientCa: Buffer | null;
-  /** When the first certificate of the chain to expire does so, in milliseconds since the Unix epoch. */
+  /** The earliest expiry in the chain, in Unix milliseconds. */
   readonly expiresAt: number;
 }
 
 /**
- * Only suites with forward secrecy and authenticated encryption for TLS 1.2. Those of TLS 1.3 all have both. See
+ * Only TLS 1.2 suites with forward secrecy and authenticated encryption, which all TLS 1.3 suites have. See
  * https://wiki.mozilla.org/Security/Server_Side_TLS, "intermediate".
  */
 const CIPHERS = [
@@ -84,7 +84,7 @@ export function checkTls(files: TlsFiles, contents: TlsContents, now: number): T
     const path = files.clientCaFile ?? '';
     clientCa = readable('tls.clientCaFile', path, contents.clientCa);
     const authorities = certificatesIn('tls.clientCaFile', path, clientCa);
-    // Bundles often contain expired authorities. One that is still valid is enough.
+    // Bundles often contain expired CAs. One valid CA is enough.
     if (authorities.every((each) => each.validToDate.getTime() <= now))
       checkTimes('tls.clientCaFile', path, authorities[0]!, now);
   }
@@ -102,7 +102,7 @@ export function checkTls(files: TlsFiles, contents: TlsContents, now: number): T
   return material;
 }
 
-/** The authorities in a PEM file that was already checked. */
+/** The CA certificates in a PEM file that was already checked. */
 export function authoritiesIn(pem: Buffer): readonly X509Certificate[] {
   return certificatesIn('tls.clientCaFile', '', pem);
 }
@@ -120,7 +120,7 @@ function read(path: string): Buffer | Error {
 
 function readable(field: string, path: string, content: Buffer | Error): Buffer {
   if (!(content instanceof Error)) return content;
-  throw wrong(field, path, `can't be read (${content.message}); name a file that can`, content);
+  throw wrong(field, path, `can't be read (${content.message}); check the path and its permissions`, content);
 }
 
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
@@ -128,35 +128,27 @@ const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g
 function certificatesIn(field: string, path: string, pem: Buffer): readonly X509Certificate[] {
   const blocks = pem.toString('latin1').match(CERTIFICATE);
   if (blocks === null) {
-    throw wrong(field, path, 'holds no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----');
+    throw wrong(field, path, 'contains no PEM certificate (-----BEGIN CERTIFICATE-----)');
   }
   try {
     return blocks.map((block) => new X509Certificate(block));
   } catch (cause) {
-    throw wrong(field, path, `holds a certificate that is damaged: ${toHubError(cause).message}`, cause);
+    throw wrong(field, path, `contains a malformed certificate: ${toHubError(cause).message}`, cause);
   }
 }
 
 function privateKeyIn(path: string, pem: Buffer): KeyObject {
   const text = pem.toString('latin1');
   if (!/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(text)) {
-    throw wrong(
-      'tls.keyFile',
-      path,
-      'holds no private key in PEM, which begins with -----BEGIN PRIVATE KEY-----',
-    );
+    throw wrong('tls.keyFile', path, 'contains no PEM private key (-----BEGIN PRIVATE KEY-----)');
   }
   if (/BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/.test(text)) {
-    throw wrong(
-      'tls.keyFile',
-      path,
-      'needs a passphrase, which a broker has nobody to ask for; store it without',
-    );
+    throw wrong('tls.keyFile', path, 'needs a passphrase, which is not supported; store the key unencrypted');
   }
   try {
     return createPrivateKey(pem);
   } catch (cause) {
-    throw wrong('tls.keyFile', path, `holds a key that is damaged: ${toHubError(cause).message}`, cause);
+    throw wrong('tls.keyFile', path, `contains a malformed key: ${toHubError(cause).message}`, cause);
   }
 }
 
@@ -167,7 +159,7 @@ function checkTimes(field: string, path: string, certificate: X509Certificate, n
     throw wrong(
       field,
       path,
-      `has expired: the certificate ${subject} ended at ${validToDate.toISOString()}; renew it`,
+      `has expired: the certificate ${subject} was valid until ${validToDate.toISOString()}; renew it`,
     );
   }
   if (validFromDate.getTime() > now) {
@@ -175,7 +167,7 @@ function checkTimes(field: string, path: string, certificate: X509Certificate, n
     throw wrong(
       field,
       path,
-      `is not valid yet: the certificate ${subject} begins at ${from}; check the clocks`,
+      `is not valid yet: the certificate ${subject} is valid from ${from}; check the clocks`,
     );
   }
 }

@@ -4,8 +4,8 @@ import { authoritiesIn } from './certificates.ts';
 import type { TlsSource } from './reloader.ts';
 
 /**
- * Closes connections whose client certificate is no longer signed by any authority, whenever the authorities change.
- * Checking only new handshakes would let somebody with a stolen certificate stay connected forever.
+ * When the client CAs change, closes the connections whose certificate none of them has signed. Checking only new
+ * handshakes would let the holder of a stolen certificate stay connected forever.
  */
 export function closeUntrusted(server: Server, tls: TlsSource): void {
   const open = new Set<TLSSocket>();
@@ -21,7 +21,7 @@ export function closeUntrusted(server: Server, tls: TlsSource): void {
   });
 }
 
-/** Whether one of the authorities has signed the client's certificate, or another one in its chain. */
+/** Whether one of the CAs has signed the client's certificate, or another certificate in its chain. */
 function isVouchedFor(socket: TLSSocket, authorities: readonly X509Certificate[]): boolean {
   for (let each = socket.getPeerX509Certificate(); each; each = each.issuerCertificate) {
     const certificate = each;

@@ -4,13 +4,13 @@ import type { Logger } from '../../std/logger.ts';
 import type { TlsContents, TlsFiles, TlsMaterial } from './certificates.ts';
 import { checkTls, readTlsFiles } from './certificates.ts';
 
-/** Whether clients must present a certificate, or may. */
+/** Whether client certificates are required or optional. */
 export type ClientCertificates = 'require' | 'request';
 
 /** Provides the certificates of a server. */
 export interface TlsSource {
   readonly current: TlsMaterial;
-  /** Whether clients must present a certificate. Only matters if there are authorities for them. */
+  /** Ignored if no client CA is configured. */
   readonly clientCertificates: ClientCertificates;
   /** Calls `changed` whenever new connections should use other certificates. */
   watch(changed: (material: TlsMaterial) => void): void;
@@ -24,29 +24,29 @@ export interface CertificateWatchOptions {
   readonly reloadMs: number;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Called after every change of the files: the new ones are in use, or were refused. */
+  /** Called after every change of the files, with the outcome. */
   readonly counted: (result: 'reloaded' | 'refused') => void;
 }
 
 /**
- * Certificates in files that are replaced while the server runs, as cert-manager and the kubelet do.
+ * Reloads certificate files that are replaced while the server runs, as cert-manager and the kubelet do.
  *
- * The files are read periodically instead of being watched, because this also works when files are renamed, links are
- * swapped, or the file system is on a network. Files that can't be used may be half written, so they are only refused,
- * and the refusal logged, if they are still the same at the next check. The previous certificates stay in use. Refused
- * ones are tried again at each check, because they may not be valid yet.
+ * The files are polled instead of watched, because polling also works with renamed files, swapped symlinks and network
+ * file systems. Invalid files may be half written, so they are rejected and logged only if they are unchanged at the
+ * next check. The previous certificates stay in use. Rejected files are retried at each check, because their validity
+ * may start later.
  */
 export class CertificateReloader implements TlsSource {
   readonly clientCertificates: ClientCertificates;
   private readonly options: CertificateWatchOptions;
   private readonly listeners: ((material: TlsMaterial) => void)[] = [];
   private material: TlsMaterial;
-  /** The contents at the last check, and what became of them. */
+  /** The contents at the last check, and the outcome of that check. */
   private seen: TlsContents;
-  private verdict: 'used' | 'doubted' | 'refused' = 'used';
+  private verdict: 'used' | 'unconfirmed' | 'refused' = 'used';
   private timer: Timer | undefined;
 
-  /** @throws HubError `invalid` as {@link checkTls} does, for files that no server can use. */
+  /** @throws HubError `invalid` as {@link checkTls} does. */
   constructor(options: CertificateWatchOptions) {
     const { files, clock, clientCertificates } = options;
     this.options = options;
@@ -97,10 +97,10 @@ export class CertificateReloader implements TlsSource {
       this.verdict = 'used';
     } catch (error) {
       const former = this.verdict;
-      this.verdict = same ? 'refused' : 'doubted';
+      this.verdict = same ? 'refused' : 'unconfirmed';
       if (!same || former === 'refused') return;
       const { message, field } = toHubError(error);
-      logger.error({ field }, `the new certificates are not used, the former ones stay: ${message}`);
+      logger.error({ field }, `rejected the new certificates; the previous ones stay in use: ${message}`);
       counted('refused');
     }
   }
@@ -117,7 +117,7 @@ export class CertificateReloader implements TlsSource {
     this.material = material;
     for (const changed of this.listeners) changed(material);
     const days = Math.floor((material.expiresAt - clock.now()) / 86_400_000);
-    logger.info({ expires: new Date(material.expiresAt).toISOString(), days }, 'new certificates are in use');
+    logger.info({ expires: new Date(material.expiresAt).toISOString(), days }, 'loaded new certificates');
     counted('reloaded');
   }
 }

@@ -13,7 +13,7 @@ export type RequestOf<
   Raw,
 > = Name extends Raw ? Buffer : MessageShape<Service['method'][Name]['input']>;
 
-/** The responses of a method, likewise. */
+/** The responses of a method, or `Buffer` if it is one of `Raw`. */
 export type ResponseOf<
   Service extends DescService,
   Name extends keyof Service['method'],
@@ -31,8 +31,8 @@ export type Definition<Service extends DescService, Raw extends keyof Service['m
 /**
  * Converts a protobuf-es service to a grpc-js definition, for servers and clients.
  *
- * A request that can't be decoded does not throw, because grpc-js would answer INTERNAL. Instead, the handler gets a
- * {@link HubError} `invalid` in place of the request, and {@link received} throws it there.
+ * Decoding a malformed request does not throw. The handler gets a {@link HubError} `invalid` in place of the request,
+ * so that it can authenticate the caller first, and {@link received} then throws the error.
  *
  * @param raw local names of hot methods, whose messages stay `Buffer`s in both directions.
  */
@@ -115,7 +115,7 @@ function encoder<Desc extends DescMessage>(schema: Desc): (message: unknown) => 
 function decodeRequest(schema: DescMessage, form: MessageValidator, bytes: Uint8Array): unknown {
   try {
     const message = decode(schema, bytes);
-    // The decoder ignores wrong wire types, and would read something else from the bytes.
+    // The decoder ignores wrong wire types, and would misread the bytes.
     form.check(bytes, 0, bytes.length);
     return message;
   } catch (error) {

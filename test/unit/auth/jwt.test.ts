@@ -51,7 +51,7 @@ afterEach(() => {
   server.close();
 });
 
-test('known keys stay in use for a day while their URL gives none; what is signed with others may be good', async () => {
+test('during a JWKS outage, cached keys stay in use for a day, and unknown keys are a retryable error', async () => {
   const [known, other] = [await Signer.make('known'), await Signer.make('other')];
   keys = keySet(known);
   const verify = async (signer: Signer) => issuer.verify(await signer.sign('ann'));
@@ -69,7 +69,7 @@ test('known keys stay in use for a day while their URL gives none; what is signe
   await expect(verify(known)).rejects.toMatchObject({ code: 'unauthenticated' });
 });
 
-test('known keys stay in use while their URL begins an answer and does not end it', async () => {
+test('cached keys stay in use while the JWKS response stalls', async () => {
   const known = await Signer.make('known');
   keys = keySet(known);
   const token = await known.sign('ann', { expires: 3600 });
@@ -85,13 +85,13 @@ test('known keys stay in use while their URL begins an answer and does not end i
   expect(await issuer.verify(token)).toMatchObject({ name: 'jwt:ann' });
 });
 
-test('a token that does not name its key may be signed with any that its issuer has', async () => {
+test('a token without a key id may be signed with any key of its issuer', async () => {
   const [former, latter, stranger] = [await Signer.make(), await Signer.make(), await Signer.make()];
   keys = keySet(former, latter);
   for (const signer of [former, latter])
     expect(await issuer.verify(await signer.sign('ann'))).toMatchObject({ name: 'jwt:ann' });
   await expect(issuer.verify(await latter.sign('ann', { expires: -1 }))).rejects.toThrow(/has expired/);
-  await expect(issuer.verify(await stranger.sign('ann'))).rejects.toThrow(/signature of the token is wrong/);
+  await expect(issuer.verify(await stranger.sign('ann'))).rejects.toThrow(/signature is invalid/);
 });
 
 async function verified(settings: Partial<IssuerOptions>, claims: Readonly<Record<string, unknown>>) {

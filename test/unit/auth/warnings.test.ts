@@ -26,7 +26,7 @@ test.each([
   [{ 'grpc-host': '0.0.0.0' }, /\(grpc\.host\) without admin tokens.* is an administrator/],
   [{ 'grpc-host': '::', 'http-host': 'hub.example' }, /\(grpc\.host, http\.host\)/],
   [{ 'http-private-host': '0.0.0.0', 'http-private-port': '9090' }, /\(http\.privateHost\)/],
-  [{ 'grpc-host': '0.0.0.0', 'auth-policy-file': 'policy.yaml' }, /has the rights of "loopback"/],
+  [{ 'grpc-host': '0.0.0.0', 'auth-policy-file': 'policy.yaml' }, /has the permissions of "loopback"/],
   [JWT, /set jwt\.requiredClaims or auth\.policyFile/],
 ])('the settings %j cause the warning %s', (flags, warning) => {
   expect(accessWarnings(configOf(flags))).toEqual([expect.stringMatching(warning)]);

@@ -17,18 +17,21 @@ const SPACES = Namespaces.read(
   'n.yaml',
 );
 
-describe('a file of namespaces', () => {
+describe('the namespaces file', () => {
   test.each([
     ['token:a1', [], 'acme'],
     ['jwt:x', ['acme'], 'acme'],
     ['token:b', [], ''],
     ['token:c', [], 'globex'],
     ['jwt:x', [], ''],
-  ])('puts %s of %j into %j: the first entry that names it counts', (name, groups, namespace) => {
-    expect(SPACES.of({ name, groups })).toBe(namespace);
-  });
+  ])(
+    'the first matching entry puts %s with the groups %j into the namespace %j',
+    (name, groups, namespace) => {
+      expect(SPACES.of({ name, groups })).toBe(namespace);
+    },
+  );
 
-  test('says weights and limits, of some by name and of the rest together, but for the default one', () => {
+  test('the entry * sets weight and limits for all unlisted namespaces except the default one', () => {
     expect(SPACES.termsOf('acme')).toMatchObject({
       weight: 3,
       limits: { agents: 5, tasksPerSecond: Infinity },
@@ -40,16 +43,16 @@ describe('a file of namespaces', () => {
 
   test.each([
     [{ namespaces: [{ name: 'Acme' }] }, 'a namespace has 1 to 63'],
-    [{ namespaces: [{ name: 'acme' }, { name: 'acme' }] }, 'acme is there twice'],
-    [{ namespaces: [{ name: '*', who: ['token:a'] }] }, 'no namespace that somebody could be in'],
+    [{ namespaces: [{ name: 'acme' }, { name: 'acme' }] }, 'acme is listed twice'],
+    [{ namespaces: [{ name: '*', who: ['token:a'] }] }, 'cannot have members'],
     [{ namespaces: [{ name: 'acme', limits: { agent: 1 } }] }, 'agent'],
     [{}, 'namespaces'],
-  ])('with a fault in it is refused: %j', (document, message) => {
+  ])('an invalid file is rejected: %j', (document, message) => {
     expect(() => Namespaces.read(document, 'n.yaml')).toThrow(message);
   });
 });
 
-describe('the rules of a policy', () => {
+describe('permissions in a namespace', () => {
   const policy = Policy.read(
     {
       rules: [
@@ -68,7 +71,7 @@ describe('the rules of a policy', () => {
   const rights = Permissions.of(principal('token', 'bot', { namespace: 'acme' }), policy);
   const inside = (name: string): string => qualified('acme', name);
 
-  test('go by names as they are in the namespace', () => {
+  test("rules match the unqualified names of the principal's namespace", () => {
     expect(rights.may({ verb: 'be', resource: inside('planner') })).toBe(true);
     expect(rights.may({ verb: 'be', resource: inside('worker') })).toBe(false);
     expect(rights.publishes(inside('worker'), 'ocr', inside('planner'))).toBe(true);
@@ -83,13 +86,13 @@ describe('the rules of a policy', () => {
   });
 
   test.each([
-    ['with rules', rights],
-    ['without any', Permissions.of(principal('token', 'bot', { namespace: 'acme' }), undefined)],
+    ['under a policy', rights],
+    ['without a policy', Permissions.of(principal('token', 'bot', { namespace: 'acme' }), undefined)],
     [
       'as an administrator',
       Permissions.of(principal('token', 'bot', { namespace: 'acme', role: 'admin' }), policy),
     ],
-  ])('reach into no other namespace, %s', (_, one) => {
+  ])('permissions never apply in another namespace, %s', (_, one) => {
     for (const name of ['planner', qualified('globex', 'planner'), qualified('acme.', 'planner')]) {
       expect(one.may({ verb: 'be', resource: name })).toBe(false);
       expect(one.may({ verb: 'manage', resource: name })).toBe(false);
@@ -109,7 +112,7 @@ describe('the rules of a policy', () => {
       expect(one.may({ verb: 'admin', resource: to })).toBe(false);
   });
 
-  test('let an administrator of a namespace administer it', () => {
+  test('an administrator of a namespace may administer that namespace', () => {
     const boss = Permissions.of(principal('token', 'boss', { namespace: 'acme', role: 'admin' }), policy);
     for (const one of [rights, boss])
       expect(one.may({ verb: 'admin', resource: 'listMailboxes' })).toBe(true);

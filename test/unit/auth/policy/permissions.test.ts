@@ -31,48 +31,48 @@ function publish(to: string, type = '', requester = ''): Action {
   return { verb: 'publish', resource: to, type, requester };
 }
 
-describe('who may do what', () => {
+describe('permissions under a policy', () => {
   test.each<[string, Permissions, Action, number]>([
-    ['a named agent', planner, { verb: 'be', resource: 'planner' }, 1],
-    ['one that a pattern names', planner, { verb: 'be', resource: 'planner-7' }, 1],
-    ['another agent', planner, { verb: 'be', resource: 'worker-1' }, 0],
-    ['tasks of a named type', planner, publish('worker-1', 'ocr'), 1],
-    ['tasks of a type that a pattern names', planner, publish('worker-1', 'summarize'), 1],
-    ['tasks of another type', planner, publish('worker-1', 'delete'), 0],
-    ['tasks without a type', planner, publish('worker-1'), 0],
-    ['in its own name', planner, publish('type:ocr', 'ocr', 'planner-1'), 1],
-    ['in the name of another', planner, publish('type:ocr', 'ocr', 'worker-1'), 0],
-    ['to all', planner, publish('*', 'ocr'), 0],
-    ['to all, with a pattern that is everything', ops, publish('*'), 3],
-    ['what is for it', planner, { verb: 'read', resource: 'planner' }, 1],
-    ['its results', planner, { verb: 'read', resource: 'reply:planner' }, 1],
-    ['its dead letters', planner, { verb: 'manage', resource: 'dead:planner' }, 1],
-    ['results of another', planner, { verb: 'read', resource: 'reply:worker-1' }, 0],
-    ['its own mailbox', planner, { verb: 'work', resource: 'planner' }, 1],
-    ['the mailbox of results of another', planner, { verb: 'work', resource: 'reply:worker-1' }, 0],
-    ['where it may only publish', planner, { verb: 'work', resource: 'type:ocr' }, 0],
-    ['a capability', worker, { verb: 'work', resource: 'type:ocr' }, 2],
-    ['a capability that it works on', worker, { verb: 'read', resource: 'type:ocr' }, 2],
-    ['dead letters that a rule names', worker, { verb: 'read', resource: 'dead:type:ocr' }, 2],
-    ['dead letters that it may only read', worker, { verb: 'manage', resource: 'dead:type:ocr' }, 0],
-    ['dead letters of what it manages', ops, { verb: 'manage', resource: 'dead:type:ocr' }, 3],
-    ['a part of a capability that is split', worker, { verb: 'read', resource: 'type:ocr~3' }, 2],
-    ['its dead letters', ops, { verb: 'manage', resource: 'dead:type:ocr~3' }, 3],
-    ['an agent that is called like a part', planner, { verb: 'read', resource: 'planner~3' }, 0],
-    ['everything', planner, { verb: 'read', resource: '*' }, 0],
-    ['a verb that a pattern names', ops, { verb: 'admin', resource: 'listShards' }, 3],
-    ['another verb', ops, { verb: 'admin', resource: 'drain' }, 0],
-  ])('%s', (_, rights, act, rule) => {
+    ['act as a listed agent', planner, { verb: 'be', resource: 'planner' }, 1],
+    ['act as an agent that matches a pattern', planner, { verb: 'be', resource: 'planner-7' }, 1],
+    ['act as another agent', planner, { verb: 'be', resource: 'worker-1' }, 0],
+    ['publish a listed type', planner, publish('worker-1', 'ocr'), 1],
+    ['publish a type that matches a pattern', planner, publish('worker-1', 'summarize'), 1],
+    ['publish another type', planner, publish('worker-1', 'delete'), 0],
+    ['publish without a type', planner, publish('worker-1'), 0],
+    ['publish as its own agent', planner, publish('type:ocr', 'ocr', 'planner-1'), 1],
+    ['publish as another agent', planner, publish('type:ocr', 'ocr', 'worker-1'), 0],
+    ['broadcast without the pattern *', planner, publish('*', 'ocr'), 0],
+    ['broadcast with the pattern *', ops, publish('*'), 3],
+    ['read its own mailbox', planner, { verb: 'read', resource: 'planner' }, 1],
+    ['read its results', planner, { verb: 'read', resource: 'reply:planner' }, 1],
+    ['manage its dead letters', planner, { verb: 'manage', resource: 'dead:planner' }, 1],
+    ['read the results of another agent', planner, { verb: 'read', resource: 'reply:worker-1' }, 0],
+    ['work on its own mailbox', planner, { verb: 'work', resource: 'planner' }, 1],
+    ['work on the results of another agent', planner, { verb: 'work', resource: 'reply:worker-1' }, 0],
+    ['work where it may only publish', planner, { verb: 'work', resource: 'type:ocr' }, 0],
+    ['work on a listed capability', worker, { verb: 'work', resource: 'type:ocr' }, 2],
+    ['read a capability that it works on', worker, { verb: 'read', resource: 'type:ocr' }, 2],
+    ['read listed dead letters', worker, { verb: 'read', resource: 'dead:type:ocr' }, 2],
+    ['manage dead letters that it may only read', worker, { verb: 'manage', resource: 'dead:type:ocr' }, 0],
+    ['manage the dead letters of a managed mailbox', ops, { verb: 'manage', resource: 'dead:type:ocr' }, 3],
+    ['read a partition of its capability', worker, { verb: 'read', resource: 'type:ocr~3' }, 2],
+    ['manage the dead letters of a partition', ops, { verb: 'manage', resource: 'dead:type:ocr~3' }, 3],
+    ['read an agent that is named like a partition', planner, { verb: 'read', resource: 'planner~3' }, 0],
+    ['read all mailboxes', planner, { verb: 'read', resource: '*' }, 0],
+    ['use an admin verb that matches a pattern', ops, { verb: 'admin', resource: 'listShards' }, 3],
+    ['use another admin verb', ops, { verb: 'admin', resource: 'drain' }, 0],
+  ])('the policy decides whether a principal may %s', (_, rights, act, rule) => {
     expect(rights.judge(act)).toMatchObject({ allowed: rule > 0, rule });
     expect(rights.may(act)).toBe(rule > 0);
   });
 
-  test('groups count as the principals that are in them', () => {
+  test('a rule for a group applies to its members', () => {
     const member = Permissions.of(principal('jwt', 'x', { groups: ['others', 'planners'] }), POLICY);
     expect(member.may({ verb: 'be', resource: 'planner' })).toBe(true);
   });
 
-  test('a name that another source gives is another name', () => {
+  test('the same name from another source is a different principal', () => {
     for (const source of ['jwt', 'cert', 'serviceaccount'] as const) {
       expect(
         Permissions.of(principal(source, 'planner'), POLICY).may({ verb: 'be', resource: 'planner' }),
@@ -82,7 +82,7 @@ describe('who may do what', () => {
     expect(fake.may({ verb: 'be', resource: 'planner' })).toBe(false);
   });
 
-  test('a refusal says who, what, and which rules were looked at, but not where their file is', () => {
+  test('a denial names the principal, the action and the evaluated rules, but not the policy file', () => {
     const refusal = planner.refusal({ verb: 'be', resource: 'boss' }, 'agent');
     expect(refusal).toMatchObject({ code: 'permission', field: 'agent' });
     expect(refusal?.message).toBe(
@@ -102,15 +102,15 @@ describe('who may do what', () => {
     expect(idle?.message).toBe('token:x may not administer (stats): only an administrator may');
   });
 
-  test('a verdict names the rule by number and name', () => {
+  test('a decision names its rule by number and name', () => {
     expect(planner.judge({ verb: 'be', resource: 'planner' }).why).toBe('rule 1 (planners) of policy.yaml');
   });
 });
 
-describe('without rules', () => {
+describe('permissions without a policy', () => {
   const agent = Permissions.of(ANONYMOUS, undefined);
 
-  test('agents may do everything but administer, and see who there is', () => {
+  test('agents may list agents and do everything except administration', () => {
     for (const does of ['be', 'work', 'read', 'manage'] as const)
       expect(agent.may({ verb: does, resource: 'x' })).toBe(true);
     expect(agent.may(publish('*'))).toBe(true);
@@ -119,7 +119,7 @@ describe('without rules', () => {
     expect(agent.limited).toBe(false);
   });
 
-  test('administrators may do everything; with rules, only those with a token still may', () => {
+  test('administrators may do everything, but under a policy only with an admin token', () => {
     const admin = principal('token', 'root', { role: 'admin' });
     const act: Action = { verb: 'admin', resource: 'drain' };
     expect(Permissions.of(admin, undefined).may(act)).toBe(true);
@@ -129,7 +129,7 @@ describe('without rules', () => {
   });
 });
 
-test('what is asked of each task is what is judged, whatever was asked before', () => {
+test('the cached publish check always agrees with the full decision', () => {
   const mailbox = fc.constantFrom('worker-1', 'worker-2', 'type:ocr', 'planner', '*');
   const type = fc.constantFrom('', 'ocr', 'sum', 'delete');
   const requester = fc.constantFrom('', 'planner', 'planner-3', 'worker-1');
@@ -143,7 +143,7 @@ test('what is asked of each task is what is judged, whatever was asked before', 
   );
 });
 
-test('an empty policy allows nothing at all', () => {
+test('an empty policy denies everything', () => {
   const rights = Permissions.of(loopback('agent'), Policy.read({ rules: [] }, 'empty.yaml'));
   for (const does of GRANTS) {
     const act: Action = does === 'publish' ? publish('x') : { verb: does, resource: 'x' };
@@ -158,13 +158,13 @@ test.each([
   [{ rules: [{ who: ['a'] }, { who: ['a'], be: [''] }] }, 'rules[1].be[0]'],
   [{ rule: [] }, 'rules'],
   ['rules', 'it'],
-])('a document with a fault is refused, and the fault is named: %j', (document, field) => {
+])('an invalid policy is rejected with the path of the error: %j', (document, field) => {
   try {
     Policy.read(document, 'p.yaml');
   } catch (error) {
     expect(error).toBeInstanceOf(HubError);
     expect(error).toMatchObject({ code: 'invalid', field });
-    expect(String(error)).toContain('p.yaml is no policy');
+    expect(String(error)).toContain('p.yaml is not a valid policy');
     return;
   }
   throw new Error('it was accepted');

@@ -4,7 +4,7 @@ import type { Handler } from '../../../../src/transport/grpc/call.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestCall } from '../../../support/call.ts';
 
-test('who asks and does not read gets one answer, and fills no memory with others', () => {
+test('reflection reads no further request until the client has read the last response', () => {
   for (const { implementation } of reflection([Broker])) {
     const call = new TestCall().to(implementation['ServerReflectionInfo'] as Handler<unknown, unknown>);
     const ask = (): void => call.say({ messageRequest: 'listServices', listServices: '*' });

@@ -17,7 +17,7 @@ afterAll(() => {
   rmSync(dir, { recursive: true, force: true });
 });
 
-/** Checks files with those texts; undefined: no such file. */
+/** Checks files with these contents. `undefined` stands for a missing file. */
 function check(
   texts: { cert?: string | Buffer | undefined; key?: string | Buffer | undefined; ca?: string | Buffer },
   now = Date.now(),
@@ -37,7 +37,7 @@ function check(
   return checkTls(files, readTlsFiles(files), now);
 }
 
-/** Why they can't be used. */
+/** The error for invalid files. */
 function fault(...args: Parameters<typeof check>): { field: string | undefined; message: string } {
   try {
     check(...args);
@@ -50,31 +50,31 @@ function fault(...args: Parameters<typeof check>): { field: string | undefined; 
   throw new Error('nothing is wrong with them');
 }
 
-describe('certificates', () => {
-  test('that belong together are used, and it is known when they end', () => {
+describe('checkTls', () => {
+  test('a matching certificate and key are accepted, with their expiry time', () => {
     const { cert, clientCa, expiresAt } = check({ ca: authority.cert });
     expect(cert.toString()).toBe(pair.cert);
     expect(clientCa?.toString()).toBe(authority.cert);
     expect((expiresAt - Date.now()) / DAY).toBeCloseTo(30, 1);
   });
 
-  test('end when the first of the chain does', () => {
+  test('a chain expires with its earliest certificate', () => {
     const brief = authority.issue('authority between', { days: 2 });
     const { expiresAt } = check({ cert: pair.cert + brief.cert });
     expect((expiresAt - Date.now()) / DAY).toBeCloseTo(2, 1);
   });
 
   test.each([
+    ['a missing certificate', { cert: undefined }, 'tls.certFile', /tls\.crt can't be read \(ENOENT/],
+    ['a missing key', { key: undefined }, 'tls.keyFile', /tls\.key can't be read \(ENOENT/],
     [
-      'a certificate that is not there',
-      { cert: undefined },
+      'a certificate file that is not PEM',
+      { cert: 'nonsense' },
       'tls.certFile',
-      /tls\.crt can't be read \(ENOENT/,
+      /contains no PEM certificate/,
     ],
-    ['a key that is not there', { key: undefined }, 'tls.keyFile', /tls\.key can't be read \(ENOENT/],
-    ['a certificate that is none', { cert: 'nonsense' }, 'tls.certFile', /holds no certificate in PEM/],
-    ['a key instead of a certificate', { cert: pair.key }, 'tls.certFile', /holds no certificate in PEM/],
-    ['a certificate instead of a key', { key: pair.cert }, 'tls.keyFile', /holds no private key in PEM/],
+    ['a key instead of a certificate', { cert: pair.key }, 'tls.certFile', /contains no PEM certificate/],
+    ['a certificate instead of a key', { key: pair.cert }, 'tls.keyFile', /contains no PEM private key/],
     [
       'the key of another certificate',
       { key: authority.issue().key },
@@ -82,46 +82,46 @@ describe('certificates', () => {
       /is not the key of .*tls\.crt/,
     ],
     ['a key with a passphrase', { key: authority.locked(pair) }, 'tls.keyFile', /needs a passphrase/],
-    ['half a certificate', { cert: pair.cert.slice(0, 200) }, 'tls.certFile', /holds no certificate in PEM/],
+    ['half a certificate', { cert: pair.cert.slice(0, 200) }, 'tls.certFile', /contains no PEM certificate/],
     [
       'a damaged certificate',
       { cert: pair.cert.replace('MII', 'AAA') },
       'tls.certFile',
-      /holds a certificate that is damaged/,
+      /contains a malformed certificate/,
     ],
-    ['a damaged key', { key: pair.key.replace('MIG', 'AAA') }, 'tls.keyFile', /holds a key that is damaged/],
+    ['a damaged key', { key: pair.key.replace('MIG', 'AAA') }, 'tls.keyFile', /contains a malformed key/],
     [
       'a certificate that has expired',
       authority.issue('old', { days: -1 }),
       'tls.certFile',
-      /tls\.crt has expired: the certificate CN=old ended at \d{4}-/,
+      /tls\.crt has expired: the certificate CN=old was valid until \d{4}-/,
     ],
     [
-      'authorities that are none',
+      'a CA file that is not PEM',
       { ca: 'nonsense' },
       'tls.clientCaFile',
-      /ca\.crt holds no certificate in PEM/,
+      /ca\.crt contains no PEM certificate/,
     ],
     [
-      'authorities that have all expired',
+      'a bundle of only expired CAs',
       { ca: authority.issue('old', { days: -1 }).cert },
       'tls.clientCaFile',
       /ca\.crt has expired/,
     ],
-  ])('are refused with %s; file and key of the configuration are named', (_, texts, field, message) => {
+  ])('%s is rejected, and the error names the file and the configuration key', (_, texts, field, message) => {
     const found = fault(texts);
     expect(found.field).toBe(field);
     expect(found.message).toMatch(message);
     expect(found.message.startsWith(`${field}: ${dir}`)).toBe(true);
   });
 
-  test('that begin later are refused', () => {
+  test('a certificate that is not valid yet is rejected', () => {
     expect(fault({}, Date.now() - 2 * DAY).message).toMatch(
-      /is not valid yet: .* begins at \d{4}-.*check the clocks/,
+      /is not valid yet: .* is valid from \d{4}-.*check the clocks/,
     );
   });
 
-  test('of an authority that has ended may stay in the bundle beside one that counts', () => {
+  test('an expired CA may stay in a bundle that has a valid one', () => {
     const old = authority.issue('old', { days: -1 }).cert;
     expect(check({ ca: old + authority.cert }).clientCa?.toString()).toBe(old + authority.cert);
   });

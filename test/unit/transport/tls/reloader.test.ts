@@ -12,7 +12,7 @@ const authority = new Authority();
 const [first, second] = [authority.issue('first'), authority.issue('second')];
 afterAll(() => authority.remove());
 
-describe('certificates that change', () => {
+describe('CertificateReloader', () => {
   let clock: VirtualClock;
   let secret: MountedSecret;
   let watch: CertificateReloader;
@@ -43,7 +43,7 @@ describe('certificates that change', () => {
     secret.remove();
   });
 
-  test('are used as soon as they are seen, once', () => {
+  test('new certificates are loaded once, at the next check', () => {
     secret.write(second, authority.cert);
     clock.advance(RELOAD_MS - 1);
     expect(used).toEqual([]);
@@ -54,14 +54,14 @@ describe('certificates that change', () => {
     expect(watch.current.key.toString()).toBe(second.key);
   });
 
-  test('are used, too, if only the authorities of clients change', () => {
+  test('a change of only the client CAs is loaded', () => {
     secret.write(first, authority.cert + second.cert);
     clock.advance(RELOAD_MS);
     expect(counted).toEqual(['reloaded']);
     expect(watch.current.clientCa?.toString()).toBe(authority.cert + second.cert);
   });
 
-  test('that are half written at one look and whole at the next are no error', () => {
+  test('files that are half written at one check and complete at the next cause no error', () => {
     rmSync(secret.certFile);
     writeFileSync(secret.certFile, second.cert);
     clock.advance(RELOAD_MS);
@@ -79,18 +79,21 @@ describe('certificates that change', () => {
       /not the key/,
     ],
     ['have expired', () => secret.write(authority.issue('old', { days: -1 }), authority.cert), /has expired/],
-    ['are gone', () => rmSync(secret.certFile), /can't be read/],
-    ['have no authorities any more', () => secret.write(second, ''), /tls\.clientCaFile: .*no certificate/],
-  ])('that %s are not used: the former ones stay, and it is said and counted once', (_, change, why) => {
-    change();
-    clock.advance(10 * RELOAD_MS);
-    expect({ used, counted }).toEqual({ used: [], counted: ['refused'] });
-    expect(errors).toEqual([expect.stringMatching(why)]);
-    expect(errors[0]).toContain('the former ones stay');
-    expect(watch.current.cert.toString()).toBe(first.cert);
-  });
+    ['are missing', () => rmSync(secret.certFile), /can't be read/],
+    ['have an empty CA file', () => secret.write(second, ''), /tls\.clientCaFile: .*no PEM certificate/],
+  ])(
+    'certificates that %s are rejected, logged and counted once, and the previous ones stay in use',
+    (_, change, why) => {
+      change();
+      clock.advance(10 * RELOAD_MS);
+      expect({ used, counted }).toEqual({ used: [], counted: ['refused'] });
+      expect(errors).toEqual([expect.stringMatching(why)]);
+      expect(errors[0]).toContain('the previous ones stay in use');
+      expect(watch.current.cert.toString()).toBe(first.cert);
+    },
+  );
 
-  test('that were put right are used', () => {
+  test('rejected certificates are loaded once they are fixed', () => {
     secret.write({ cert: second.cert, key: first.key }, authority.cert);
     clock.advance(2 * RELOAD_MS);
     secret.write(second, authority.cert);
@@ -98,7 +101,7 @@ describe('certificates that change', () => {
     expect({ used, counted }).toEqual({ used: [second.cert], counted: ['refused', 'reloaded'] });
   });
 
-  test('that are not valid yet are used as soon as they are', () => {
+  test('certificates that are not valid yet are loaded as soon as they are', () => {
     clock.set(-60_000);
     secret.write(second, authority.cert);
     clock.advance(10 * RELOAD_MS);
@@ -108,7 +111,7 @@ describe('certificates that change', () => {
     expect({ used, counted }).toEqual({ used: [second.cert], counted: ['refused', 'reloaded'] });
   });
 
-  test('that were put back change nothing', () => {
+  test('restoring the previous files causes no reload', () => {
     rmSync(secret.certFile);
     clock.advance(2 * RELOAD_MS);
     writeFileSync(secret.certFile, first.cert);
@@ -116,10 +119,10 @@ describe('certificates that change', () => {
     expect({ used, counted }).toEqual({ used: [], counted: ['refused'] });
   });
 
-  test('tell how long they are good, also when that is over', () => {
+  test('the remaining validity is reported, and is negative after expiry', () => {
     const days = (): number => watch.remainingSeconds / 86_400;
     expect(days()).toBeCloseTo(30, 1);
-    // A month of looks, one a second, would take minutes.
+    // A month of checks, one a second, would take minutes.
     watch.stop();
     clock.advance(31 * 86_400_000);
     expect(days()).toBeCloseTo(-1, 1);
