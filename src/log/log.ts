@@ -111,7 +111,7 @@ export interface Log {
    *
    * Errors:
    * - `aborted`: another owner has written since. The record is not stored after that owner's record, but may be stored
-   * before it if an ack was lost or late.
+   *   before it if an ack was lost or late.
    * - `exhausted`: the store is full, and nothing was stored.
    * - `unavailable`: the record may or may not be stored. Retry with the same id.
    * - `invalid`: the record is too large.

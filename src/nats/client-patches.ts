@@ -27,13 +27,13 @@ interface Internals {
  * Works around defects of the nats client. Resolves when the connection is closed.
  *
  * - An exception in a subscription callback stops the read loop. Nothing more is received until pings time out, 15 s
- * later.
+ *   later.
  * - When pings time out, the client waits for its pending writes, which a hung server never reads. The operating system
- * abandons them only after 15 minutes.
+ *   abandons them only after 15 minutes.
  * - A connection attempt that times out is not closed. If the server responds later, the end of that attempt counts as
- * the loss of the current connection, which is replaced but stays open, and so ends the next one too.
+ *   the loss of the current connection, which is replaced but stays open, and so ends the next one too.
  * - During the first connect, each server that refuses the client advertises the others, so the client retries forever
- * and never reports the refusal. Server discovery is therefore enabled only here (`ignoreClusterUpdates`).
+ *   and never reports the refusal. Server discovery is therefore enabled only here (`ignoreClusterUpdates`).
  * - A server that is advertised later by IP address is not verified against the host name like the earlier ones.
  * - Protocol errors from the server, such as too many subscriptions, are not reported.
  * - The reconnect delay uses the wall clock. After the clock is set back, the client waits until it has caught up.

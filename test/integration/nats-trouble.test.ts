@@ -333,7 +333,7 @@ describe('NATS permissions', () => {
       'publish: { deny: ["$JS.API.CONSUMER.CREATE.n-0.>", "$JS.API.CONSUMER.CREATE.n-0"] }',
       'n-0',
     ],
-    ['answers', 'receiving replies', '_INBOX'],
+    ['receiving replies', 'subscribe: { deny: ["_INBOX.>"] }', '_INBOX'],
   ])('a missing permission for %s is named when the broker starts', async (_, text, subject) => {
     const locked = await serve({ more: permissions(text) });
     await expect(start(on(locked, 'n', asUser))).rejects.toMatchObject({

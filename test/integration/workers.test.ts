@@ -46,7 +46,7 @@ function serve(prefix: string, ...flags: string[]): ServeProcess {
   return pod;
 }
 
-/** Opens a session, which stays where it is. */
+/** Opens a session that is not redirected. */
 async function open(address: string, agent: string, token?: string): Promise<Hub> {
   const shown = token === undefined ? {} : { token };
   const hub = await connect({ address, agent, connectTimeoutMs: 60_000, ...shown });
@@ -58,7 +58,7 @@ function call(pod: ServeProcess, path: string, init?: RequestInit): Promise<Resp
   return fetch(`http://${pod.http}${path}`, init);
 }
 
-/** What it answers, as soon as it does: on a busy machine one of the workers may be late. */
+/** Retries until the response is OK: on a busy machine one of the processes may be late. */
 async function body(pod: ServeProcess, path: string): Promise<string> {
   for (;;) {
     const response = await call(pod, path);
@@ -75,13 +75,13 @@ async function eventually(holds: () => Promise<boolean>): Promise<void> {
   while (!(await holds())) await new Promise((resolve) => setTimeout(resolve, 50));
 }
 
-/** How many shards each worker has. */
+/** The number of shards of each process. */
 async function shares(pod: ServeProcess): Promise<readonly number[]> {
   const { shards, workers = 0 } = await capacity(pod);
   return Array.from({ length: workers }, (_, at) => shards.filter(({ worker }) => worker === at + 1).length);
 }
 
-/** Every sample of a metric, by worker. */
+/** Every sample of a metric, by process. */
 async function samples(pod: ServeProcess, metric: string): Promise<Readonly<Record<string, number>>> {
   const lines = (await body(pod, '/metrics')).split('\n').filter((line) => line.startsWith(`${metric}{`));
   return Object.fromEntries(
@@ -98,7 +98,7 @@ function workersOf(pod: ServeProcess): readonly number[] {
   return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ').map(Number);
 }
 
-describe('two workers in one pod', () => {
+describe('two broker processes in one pod', () => {
   let pod: ServeProcess;
   let own: readonly string[];
 
@@ -114,7 +114,7 @@ describe('two workers in one pod', () => {
   }, PATIENCE);
 
   test(
-    'are one broker to those who look, and two that share the shards to the cluster',
+    'the processes report as one broker over HTTP, and share the shards as two members',
     async () => {
       expect((await call(pod, '/readyz')).status).toBe(200);
       await eventually(async () => (await shares(pod)).join() === '4,4');
@@ -132,7 +132,7 @@ describe('two workers in one pod', () => {
   );
 
   test(
-    'get the connections at the port that they share in turn',
+    'connections to the shared port are distributed round-robin',
     async () => {
       for (let index = 0; index < 4; index++) await open(pod.grpc, `turn-${index}`);
       expect(await samples(pod, 'agenthub_sessions_connected')).toEqual({ 1: 2, 2: 2 });
@@ -141,7 +141,7 @@ describe('two workers in one pod', () => {
   );
 
   test(
-    'are reached at ports of their own, and bring tasks and results from one to the other',
+    'each process has its own port, and tasks and results pass between the processes',
     async () => {
       const [first, second] = await Promise.all([open(own[0]!, 'asker'), open(own[1]!, 'answerer')]);
       expect(await samples(pod, 'agenthub_sessions_connected')).toEqual({ 1: 3, 2: 3 });
@@ -159,7 +159,7 @@ describe('two workers in one pod', () => {
   );
 
   test(
-    'log what they are told to log while they run',
+    'a changed log level applies to all processes',
     async () => {
       const admin = await open(own[1]!, 'admin');
       const purge = (mailbox: string) => admin.call(Admin.method.purgeMailbox, { mailbox });
@@ -176,7 +176,7 @@ describe('two workers in one pod', () => {
   );
 
   test(
-    'of which one is killed under load lose nothing, and are two again',
+    'a process that is killed under load is restarted, and no task is lost',
     async () => {
       const ledger = new Ledger(() => false);
       const random = new SeededRandom(7);
@@ -201,13 +201,13 @@ describe('two workers in one pod', () => {
       expect(now).toHaveLength(2);
       expect(now).toContain(other);
       expect(now).not.toContain(victim);
-      expect(pod.stderr).toContain('a worker was ended by SIGKILL; it is started again');
+      expect(pod.stderr).toContain('a worker was killed by SIGKILL; restarting it');
     },
     PATIENCE,
   );
 
   test(
-    'drain together, whoever is told, and serve again when that is taken back',
+    'all processes drain together, and serve again when the drain is cancelled',
     async () => {
       const heir = await serve('pair').ready();
       const admin = await open(own[0]!, 'admin');
@@ -232,7 +232,7 @@ describe('two workers in one pod', () => {
   );
 
   test(
-    'stop together, in good order',
+    'all processes stop together, gracefully',
     async () => {
       const { code, stderr } = await pod.end('SIGTERM');
       expect(code).toBe(0);
@@ -244,7 +244,7 @@ describe('two workers in one pod', () => {
 });
 
 test(
-  'every worker goes by what files say now: tokens, their namespaces, and the credential for NATS',
+  'every process reloads tokens, their namespaces, and the NATS credentials from files',
   async () => {
     const [old, fresh] = [newNatsSeed(), newNatsSeed()];
     const users = [old, fresh].map((seed) => `{ nkey: ${natsPublicKey(seed)} }`);
@@ -302,7 +302,7 @@ test(
 );
 
 test(
-  'workers do not outlive the process that started them, however that ends',
+  'child processes do not outlive the primary process, however it exits',
   async () => {
     const pod = await serve('orphans', '--workers', '2').ready();
     const workers = workersOf(pod);
@@ -313,7 +313,7 @@ test(
 );
 
 test.each(['of the second worker', 'of HTTP'])(
-  'a port %s that is taken is told as it is of a single broker, and no worker is left',
+  'a port %s that is in use is reported as for a single broker, and no process is left',
   async (which) => {
     const port = await freePort();
     const other = createServer().listen(which === 'of HTTP' ? 0 : port + 2, '127.0.0.1');

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import type { Health } from '../../../../src/api/admin/health.ts';
-import { healthDocument } from '../../../../src/api/admin/health.ts';
+import type { Health } from '../../../../src/api/admin/ops-target.ts';
+import { healthDocument } from '../../../../src/frontend/ops/health-document.ts';
 import type { Capacity } from '../../../../src/wire/documents/capacity.ts';
 import { readCapacity, writeCapacity } from '../../../../src/wire/documents/capacity.ts';
 import {
@@ -34,13 +34,13 @@ function capacity(figure: number, shards: readonly number[]): Capacity {
   };
 }
 
-describe('the load of several workers', () => {
+describe('the capacity of several processes', () => {
   const two = aggregateCapacity('hub', 2, [
     [1, capacity(3, [0, 2])],
     [2, capacity(5, [1])],
   ]);
 
-  test('is the sum of theirs, and of what has no sum the worst', () => {
+  test('additive values are summed, and the others take the maximum', () => {
     expect(two).toMatchObject({
       broker: 'hub',
       workers: 2,
@@ -63,7 +63,7 @@ describe('the load of several workers', () => {
     });
   });
 
-  test('tells which of them has which shard', () => {
+  test('each shard names its process', () => {
     expect(two.shards.map(({ shard, worker }) => [shard, worker])).toEqual([
       [0, 1],
       [2, 1],
@@ -71,7 +71,7 @@ describe('the load of several workers', () => {
     ]);
   });
 
-  test('says as whom they are logged in to NATS only if that is so of all of them', () => {
+  test('the NATS user is reported only if all processes have the same one', () => {
     const as = (natsUser: string, figure: number): Capacity => ({ ...capacity(figure, []), natsUser });
     const user = (...documents: Capacity[]): string | undefined =>
       aggregateCapacity(
@@ -85,31 +85,31 @@ describe('the load of several workers', () => {
     expect(user(as('new', 1))).toBeUndefined();
   });
 
-  test('is a document as that of one broker is', () => {
+  test('the aggregate is a valid capacity document', () => {
     expect(readCapacity(writeCapacity(two))).toEqual(two);
   });
 });
 
-describe('the drain of several workers', () => {
+describe('the drain of several processes', () => {
   const left = (state: 'draining' | 'drained' | 'serving', count: number) =>
     ({ state, shards: count, sessions: count, activeTasks: count }) as const;
 
-  test('has ended when that of each has', () => {
+  test('a drain is complete when every process has drained', () => {
     expect(aggregateDrain(true, [left('drained', 0), left('draining', 2)])).toEqual(left('draining', 2));
     expect(aggregateDrain(true, [left('drained', 0), left('drained', 0)])).toEqual(left('drained', 0));
   });
 
-  test('has not ended while one has yet to hear of it', () => {
+  test('a drain is not complete while a process has not started it', () => {
     expect(aggregateDrain(true, [left('drained', 0), left('serving', 0)]).state).toBe('draining');
   });
 
-  test('needs nothing of those that are gone', () => {
+  test('a drain does not wait for processes that have exited', () => {
     expect(aggregateDrain(true, [])).toEqual(left('drained', 0));
     expect(aggregateDrain(false, [left('serving', 1), left('serving', 2)])).toEqual(left('serving', 3));
   });
 });
 
-describe('the health of several workers', () => {
+describe('the health of several processes', () => {
   const fit: Health = {
     version: '1.0.0',
     uptimeMs: 1,
@@ -128,15 +128,15 @@ describe('the health of several workers', () => {
   };
   const ready: WorkerHealth = { state: 'ready', health: fit };
 
-  test('is that of each', () => {
+  test('the aggregate contains the checks of every process', () => {
     expect(verdicts(ready, ready)).toEqual(['healthy', 'healthy']);
   });
 
-  test('is no reason to end the others while one is started again', () => {
+  test('a restarting process does not fail liveness', () => {
     expect(verdicts(ready, { state: 'away', message: 'down' })).toEqual(['healthy', 'unhealthy']);
   });
 
-  test('is one if nothing is heard of a worker that should answer', () => {
+  test('an unresponsive process fails liveness', () => {
     expect(verdicts(ready, { state: 'mute' })).toEqual(['unhealthy', 'unhealthy']);
   });
 });

@@ -15,18 +15,18 @@ function config(more: object = {}) {
   });
 }
 
-test('a worker is a broker with a name of its own', () => {
+test('each child process is a broker with its own name', () => {
   expect(shareOf(config(), 3).config).toMatchObject({ workers: 1, service: { name: 'pod-0.w3' } });
 });
 
-test('the memory of the process as a whole is divided; limits of a broker are those of each', () => {
+test('memory limits are divided among the children, and other limits apply to each', () => {
   const { limits, grpc } = shareOf(config(), 1).config;
   expect(limits.memoryHighWaterBytes).toBe(GIB / 2);
   expect(grpc.maxBufferBytes).toBe(GIB / 4);
   expect(limits.sessions).toBe(config().limits.sessions);
 });
 
-test('clients are pointed to a worker at the ports after the shared one, if they are pointed to brokers at all', () => {
+test('each child has its own port after the shared one, if brokers have an address', () => {
   const advertised = config({ cluster: { address: 'pod-0.brokers.svc:50051' } });
   expect(shareOf(advertised, 2)).toMatchObject({
     ownPort: 50_053,

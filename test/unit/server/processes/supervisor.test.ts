@@ -8,12 +8,12 @@ import { Supervisor } from '../../../../src/server/processes/supervisor.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { SeededRandom } from '../../../support/random.ts';
 
-/** A process that does what the test has it do. */
+/** A scripted child process. */
 class FakeProcess {
   readonly pid = 1;
   readonly told: ToWorker[] = [];
   killed = false;
-  /** Whether it ends as soon as it is killed. */
+  /** Whether it exits as soon as it is killed. */
   mortal = true;
   readonly said: (message: FromWorker) => void;
   readonly ended: (how: string) => void;
@@ -29,7 +29,7 @@ class FakeProcess {
 
   kill(): void {
     this.killed = true;
-    if (this.mortal) this.ended('was ended by SIGKILL');
+    if (this.mortal) this.ended('was killed by SIGKILL');
   }
 
   serve(): void {
@@ -37,7 +37,7 @@ class FakeProcess {
     this.said(ready);
   }
 
-  /** Answers everything that it was asked and has not answered. */
+  /** Responds to all pending requests. */
   answer(value: unknown): void {
     for (const message of this.told.splice(0)) {
       if (message.kind === 'ask') this.said({ kind: 'answer', id: message.id, value });
@@ -79,8 +79,8 @@ async function start(): Promise<void> {
   await started;
 }
 
-describe('the start', () => {
-  test('is over when all serve; each knows which it is', async () => {
+describe('starting', () => {
+  test('start resolves when all children are ready, each with its own index', async () => {
     const started = supervisor.start();
     expect(made.map(({ told }) => told[0])).toMatchObject([
       { kind: 'start', index: 1, level: 'warn' },
@@ -95,39 +95,39 @@ describe('the start', () => {
     expect(await started).toHaveLength(2);
   });
 
-  test('fails with what the first says that can not, and nobody is left', async () => {
+  test('start fails with the error of the first failing child, and leaves no process', async () => {
     const started = supervisor.start();
     made[0]!.serve();
     const error = new HubError('conflict', 'the port is taken', { field: 'grpc.port' });
     made[1]!.said({ kind: 'failed', error: faultOf(error) });
-    made[1]!.ended('ended with code 1');
+    made[1]!.ended('exited with code 1');
     await expect(started).rejects.toMatchObject({ code: 'conflict', field: 'grpc.port' });
     expect(made[0]!.killed).toBe(true);
     expect(made).toHaveLength(2);
   });
 
-  test('that fails is over when nobody is left', async () => {
+  test('a failed start rejects only after all children have exited', async () => {
     const started = supervisor.start();
     made[0]!.mortal = false;
-    made[1]!.ended('ended with code 1');
+    made[1]!.ended('exited with code 1');
     const over = started.catch(() => 'over');
     await Promise.resolve();
     expect(await Promise.race([over, Promise.resolve('not yet')])).toBe('not yet');
-    made[0]!.ended('was ended by SIGKILL');
+    made[0]!.ended('was killed by SIGKILL');
     expect(await over).toBe('over');
     await expect(started).rejects.toMatchObject({
-      message: expect.stringContaining('worker 2 ended with code 1 before it served'),
+      message: expect.stringContaining('worker 2 exited with code 1 before it was ready'),
     });
   });
 });
 
-describe('a worker that ends', () => {
-  test('is started again, later each time', async () => {
+describe('a child that exits', () => {
+  test('an exited child is restarted with exponential back-off', async () => {
     await start();
     const waits: number[] = [];
     for (let time = 1; time <= 4; time++) {
       const before = clock.now();
-      made.at(-1)!.ended('ended with code 1');
+      made.at(-1)!.ended('exited with code 1');
       while (made.length < 2 + time) clock.advance(1);
       waits.push(clock.now() - before);
       made.at(-1)!.serve();
@@ -136,21 +136,21 @@ describe('a worker that ends', () => {
     expect(waits[3]!).toBeGreaterThan(waits[0]!);
   });
 
-  test('has its questions answered with `unavailable`', async () => {
+  test('pending requests to an exited child fail as unavailable', async () => {
     await start();
     const asked = supervisor.ask(1, 'capacity');
-    made[0]!.ended('was ended by SIGKILL');
+    made[0]!.ended('was killed by SIGKILL');
     await expect(asked).rejects.toMatchObject({ code: 'unavailable' });
     await expect(supervisor.ask(1, 'capacity')).rejects.toMatchObject({ code: 'unavailable' });
     expect(supervisor.any()).toBe(2);
   });
 
-  test('stays away while they drain, and comes back when that is taken back', async () => {
+  test('a child that exits during a drain is restarted only when the drain is cancelled', async () => {
     await start();
     const draining = supervisor.drain(true);
     for (const process of made) process.answer({});
     await draining;
-    made[0]!.ended('ended with code 1');
+    made[0]!.ended('exited with code 1');
     clock.advance(60_000);
     expect(made).toHaveLength(2);
     const back = supervisor.drain(false);
@@ -160,9 +160,9 @@ describe('a worker that ends', () => {
     expect(supervisor.draining).toBe(false);
   });
 
-  test('and is back after they were told to drain, hears of it', async () => {
+  test('a child that restarts after a drain began is told to drain', async () => {
     await start();
-    made[0]!.ended('ended with code 1');
+    made[0]!.ended('exited with code 1');
     while (made.length < 3) clock.advance(1);
     const draining = supervisor.drain(true);
     made[1]!.answer({});
@@ -172,7 +172,7 @@ describe('a worker that ends', () => {
   });
 });
 
-test('one that does not answer is not waited for', async () => {
+test('a request to an unresponsive child times out', async () => {
   await start();
   const asked = supervisor.ask(2, 'health');
   clock.advance(5000);
@@ -182,7 +182,7 @@ test('one that does not answer is not waited for', async () => {
   });
 });
 
-test('all are asked, and of those that are not missed nothing is awaited', async () => {
+test('a request to all children can leave out those that do not respond', async () => {
   await start();
   const [all, those] = [supervisor.askAll('metrics'), supervisor.askThose('metrics')];
   made[0]!.answer('a 1');
@@ -191,7 +191,7 @@ test('all are asked, and of those that are not missed nothing is awaited', async
   expect(await those).toEqual([[1, 'a 1']]);
 });
 
-test('what one refuses is refused', async () => {
+test('the error of a child is passed to the caller', async () => {
   await start();
   const asked = supervisor.ask(1, 'place', { version: 1, defaultPool: 'default', rules: [] });
   const question = made[0]!.last as { id: number };
@@ -199,7 +199,7 @@ test('what one refuses is refused', async () => {
   await expect(asked).rejects.toMatchObject({ code: 'aborted' });
 });
 
-test('all drain when a client has one of them drain', async () => {
+test('all children drain when a client drains one of them', async () => {
   await start();
   made[1]!.said({ kind: 'drains', draining: true });
   expect(made.map(({ last }) => last)).toMatchObject([
@@ -208,16 +208,16 @@ test('all drain when a client has one of them drain', async () => {
   ]);
 });
 
-test('the stop waits for all, and ends those that do not', async () => {
+test('stop waits for all children, and kills those that do not exit', async () => {
   await start();
   let over = false;
   void supervisor.stop();
-  // Who asks again waits as long.
+  // A second call waits just as long.
   const stopping = supervisor.stop().then(() => {
     over = true;
   });
   expect(made.map(({ last }) => last)).toEqual([{ kind: 'stop' }, { kind: 'stop' }]);
-  made[0]!.ended('ended with code 0');
+  made[0]!.ended('exited with code 0');
   await Promise.resolve();
   expect(over).toBe(false);
   clock.advance(25_000);
