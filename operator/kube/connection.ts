@@ -1,5 +1,7 @@
 import type { HttpMethod, RequestContext, ResponseContext } from '@kubernetes/client-node';
 import { IsomorphicFetchHttpLibrary, KubeConfig, ServerConfiguration } from '@kubernetes/client-node';
+import type { Dispatcher } from 'undici';
+import { Agent } from 'undici';
 import type { Clock } from '../../src/std/clock.ts';
 import type { Logger } from '../../src/std/logger.ts';
 import type { Asked, Status } from './errors.ts';
@@ -48,8 +50,7 @@ export class ApiConnection {
   readonly #http = new IsomorphicFetchHttpLibrary();
   readonly #pending = new Set<AbortController>();
   readonly #warnings = new Set<string>();
-  #pool:
-    { readonly dispatcher: ReturnType<RequestContext['getDispatcher']>; readonly since: number } | undefined;
+  #pool: { readonly dispatcher: Dispatcher; readonly since: number } | undefined;
 
   /** @throws KubeError `invalid` if the configuration selects no cluster. */
   constructor(options: ApiConnectionOptions) {
@@ -147,6 +148,7 @@ export class ApiConnection {
       const message = `can't get credentials for the API server: ${(cause as Error).message}`;
       throw new KubeError('unauthenticated', message, { cause });
     }
+    useHttp1(context);
     return context;
   }
 
@@ -154,9 +156,9 @@ export class ApiConnection {
   #reusePool(context: RequestContext): void {
     const now = this.#options.clock.elapsed();
     if (this.#pool === undefined || now - this.#pool.since >= POOL_LIFETIME_MS) {
-      this.#pool = { dispatcher: context.getDispatcher(), since: now };
+      this.#pool = { dispatcher: context.getDispatcher()!, since: now };
     }
-    if (this.#pool.dispatcher !== undefined) context.setDispatcher(this.#pool.dispatcher);
+    context.setDispatcher(this.#pool.dispatcher);
   }
 
   async #send(target: Asked, context: RequestContext): Promise<ResponseContext> {
@@ -199,6 +201,19 @@ export function loadKubeConfig(file?: string): KubeConfig {
     throw new KubeError('invalid', `can't read the kubeconfig: ${(cause as Error).message}`, { cause });
   }
   return config;
+}
+
+/**
+ * Disables HTTP/2. The HTTP/2 client of undici 8.12 can emit an unhandled error, which would end the process, when the
+ * API server closes a connection. Separate connections also keep lease renewals from waiting behind other responses.
+ */
+function useHttp1(context: RequestContext): void {
+  // The library sets a dispatcher only if there are TLS or proxy options.
+  const dispatcher = context.getDispatcher() ?? new Agent();
+  const http1 = { allowH2: false };
+  context.setDispatcher(
+    dispatcher.compose((dispatch) => (options, handler) => dispatch({ ...options, ...http1 }, handler)),
+  );
 }
 
 function parseBody(text: string, target: Asked): unknown {

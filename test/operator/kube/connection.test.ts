@@ -1,7 +1,8 @@
 import { once } from 'node:events';
-import type { RequestListener, Server } from 'node:http';
-import { createServer } from 'node:https';
-import type { AddressInfo } from 'node:net';
+import type { Http2SecureServer, Http2ServerRequest, Http2ServerResponse } from 'node:http2';
+import { createSecureServer } from 'node:http2';
+import type { AddressInfo, Socket } from 'node:net';
+import { json } from 'node:stream/consumers';
 import { afterEach, expect, test } from '@jest/globals';
 import { KubeConfig } from '@kubernetes/client-node';
 import type { ApiRequest } from '../../../operator/kube/connection.ts';
@@ -18,18 +19,20 @@ const GET: ApiRequest = {
   timeoutMs: 1000,
 };
 
-let server: Server;
+let server: Http2SecureServer;
+const sockets: Socket[] = [];
 
 afterEach(() => {
   server.close();
-  server.closeAllConnections();
+  for (const socket of sockets.splice(0)) socket.destroy();
 });
 
-async function connectTo(listener: RequestListener) {
+/** Starts a server that offers HTTP/2 and HTTP/1.1, as the API server does. */
+async function connectTo(listener: (request: Http2ServerRequest, response: Http2ServerResponse) => void) {
   const clock = new VirtualClock();
-  const seen = { connections: 0, codes: [] as string[], warnings: [] as unknown[] };
-  server = createServer({ key: KEY, cert: CERTIFICATE }, listener);
-  server.on('connection', () => seen.connections++);
+  const seen = { codes: [] as string[], warnings: [] as unknown[] };
+  server = createSecureServer({ key: KEY, cert: CERTIFICATE, allowHTTP1: true }, listener);
+  server.on('connection', (socket: Socket) => sockets.push(socket));
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const config = new KubeConfig();
   const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -52,14 +55,20 @@ async function connectTo(listener: RequestListener) {
 }
 
 test('requests share a TLS connection for a minute, and a stream gets its own', async () => {
-  const { connection, clock, seen, get } = await connectTo((_, response) => response.end('{}'));
+  const { connection, clock, get } = await connectTo((_, response) => response.end('{}'));
   for (let count = 0; count < 3; count++) await get();
-  expect(seen.connections).toBe(1);
+  expect(sockets).toHaveLength(1);
   await (await connection.stream(GET)).cancel();
-  expect(seen.connections).toBe(2);
+  expect(sockets).toHaveLength(2);
   clock.advance(60_000);
   await get();
-  expect(seen.connections).toBe(3);
+  expect(sockets).toHaveLength(3);
+});
+
+test('requests use HTTP/1.1 even if the server offers HTTP/2', async () => {
+  const { connection } = await connectTo((request, response) => response.end(`"${request.httpVersion}"`));
+  expect(await connection.json(GET)).toBe('1.1');
+  expect(await json(await connection.stream(GET))).toBe('1.1');
 });
 
 test('a request without a response is unavailable, and is counted with the code none', async () => {
@@ -97,7 +106,10 @@ test('closing the connection cancels pending requests', async () => {
 
 test('each warning of the API server is logged once', async () => {
   const warnings = ['299 - "a, b"', '299 - "c"'];
-  const { seen, get } = await connectTo((_, response) => response.setHeader('warning', warnings).end());
+  const { seen, get } = await connectTo((_, response) => {
+    response.setHeader('warning', warnings);
+    response.end();
+  });
   await get();
   await get();
   expect(seen.warnings).toEqual(warnings.map((warning) => ({ warning })));
