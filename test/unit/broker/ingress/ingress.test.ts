@@ -2,7 +2,7 @@ import { describe, expect, test } from '@jest/globals';
 import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
 import { DuplicateStatus } from '../../../../src/core/shard/recent-duplicates.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
-import { Ingress } from '../../../../src/broker/ingress/ingress.ts';
+import { Ingress, type PublishContext } from '../../../../src/broker/ingress/ingress.ts';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { Metrics } from '../../../../src/obs/metrics.ts';
 import { HubError, limitReached } from '../../../../src/std/errors.ts';
@@ -17,7 +17,7 @@ import { HeldLog } from '../../../support/held-log.ts';
 import { SeededRandom } from '../../../support/random.ts';
 import { batchOf, taskBytes } from '../../../support/tasks.ts';
 
-// With two shards, they live in different ones.
+// With two shards, these mailboxes live in different ones.
 const HERE = 'planner';
 const THERE = 'coder';
 
@@ -29,7 +29,7 @@ class Door {
   /** The mailbox that is {@link full}; by default, all are. */
   fullMailbox: string | undefined;
   known = false;
-  /** Whether somebody else is asked what is known, who has yet to answer. */
+  /** Whether queries for known ids stay pending in {@link queries}. */
   asks = false;
   readonly asked: Done<readonly boolean[]>[] = [];
   /** The duplicate checks that were sent to owners. */
@@ -37,6 +37,7 @@ class Door {
   /** The indexes in `check_duplicates` of the next batches. */
   checked: number[] = [];
   closed: HubError | undefined;
+  guard: PublishContext['guard'] = () => undefined;
   level = 2;
   recipients = [0, 0];
   exact = [true, true];
@@ -59,7 +60,7 @@ class Door {
         else
           answer(
             undefined,
-            // Nothing has no hash.
+            // A zero hash is never known.
             Array.from({ length: hashes.length / 4 }, (_, at) => this.known && hashes[4 * at] !== 0),
           );
       },
@@ -69,14 +70,14 @@ class Door {
     },
   });
 
-  /** Publishes a batch; what is known of it is filled in as it comes. */
+  /** Publishes a batch. The returned outcome is filled in as it arrives. */
   publish(...tasks: readonly Partial<TaskFields>[]) {
     const known = this.receive(...tasks);
     this.clock.advance(0);
     return known;
   }
 
-  /** The same, but the turn of the event loop does not end. */
+  /** Like {@link publish}, without ending the tick. */
   receive(...tasks: readonly Partial<TaskFields>[]) {
     const known: { refused?: string[]; ids: string[]; reached: number[]; duplicates?: boolean[] } = {
       ids: [],
@@ -90,6 +91,8 @@ class Door {
     });
     this.ingress.publish(bytes, ranges, {
       origin: '00000000000000a1',
+      namespace: '',
+      guard: this.guard,
       ticket,
       assigned: (index, id) => (known.ids[index] = id),
       recipients: (index, count) => (known.reached[index] = count),
@@ -114,8 +117,8 @@ class Door {
   }
 }
 
-describe('a published task', () => {
-  test('has its outcome when the log has it, and not before', () => {
+describe('publishing', () => {
+  test('a task is acknowledged only after the log has stored it', () => {
     const door = new Door();
     const known = door.publish({ id: 'a' }, { id: 'b' });
     expect([door.log.waiting, known.refused]).toEqual([1, undefined]);
@@ -124,7 +127,7 @@ describe('a published task', () => {
     expect([known.refused, door.ingress.waitingBytes]).toEqual([[], 0]);
   });
 
-  test('waits for its own shard only; a batch, for all of its shards', () => {
+  test('a batch is acknowledged only after all of its shards have stored their tasks', () => {
     const door = new Door();
     const both = door.publish({ id: 'a', to: HERE }, { id: 'b', to: THERE });
     expect(new Set(door.log.appends.map(({ shard }) => shard))).toEqual(new Set([0, 1]));
@@ -134,7 +137,7 @@ describe('a published task', () => {
     expect(both.refused).toEqual([]);
   });
 
-  test('leaves at once when nothing is on its way, else with all that came meanwhile', () => {
+  test('a task is appended at once if no append is in flight, and otherwise batched into the next record', () => {
     const door = new Door();
     for (const id of ['a', 'b', 'c']) door.publish({ id });
     expect(door.log.waiting).toBe(1);
@@ -142,7 +145,7 @@ describe('a published task', () => {
     expect(door.appended).toEqual([expect.stringMatching(/: a$/), expect.stringMatching(/: b c$/)]);
   });
 
-  test('without an id gets one, which is told and stands in the log', () => {
+  test('a task without an id gets one, which is reported to the publisher and stored in the log', () => {
     const door = new Door();
     const { ids } = door.publish({}, { id: 'mine' }, {});
     expect(new Set([ids[0], ids[2]]).size).toBe(2);
@@ -150,7 +153,7 @@ describe('a published task', () => {
     expect(door.appended).toEqual([expect.stringMatching(new RegExp(`: ${ids[0]} mine ${ids[2]}$`))]);
   });
 
-  test('with a delay waits from when it came, whatever the clock of its publisher says', () => {
+  test("a delay starts at arrival, regardless of the publisher's clock", () => {
     const door = new Door();
     const due: number[] = [];
     door.publish({ delayMs: 500 }, { delayMs: 500, notBeforeMs: 1 }, { notBeforeMs: 7 });
@@ -161,7 +164,7 @@ describe('a published task', () => {
     expect(due).toEqual([door.clock.now() + 500, door.clock.now() + 500, 7]);
   });
 
-  test('that repeats says first when it is due, and is refused if it can not be kept to', () => {
+  test('a schedule is stored with its first due time, and an invalid one is refused', () => {
     const door = new Door();
     const repeat = { cron: '* * * * *', timeZone: '' };
     const refused = (fields: Partial<TaskFields>): string | undefined => door.publish(fields).refused?.[0];
@@ -185,7 +188,7 @@ describe('a published task', () => {
     expect(entries).toEqual([{ kind: Kind.schedule, notBefore: minute, deadline: 0 }]);
   });
 
-  test('with a time to live expires that long after it came, whatever the clock of its publisher says', () => {
+  test("a time to live starts at arrival, regardless of the publisher's clock", () => {
     const door = new Door();
     const deadlines: number[] = [];
     door.publish({ ttlMs: 500, deadlineMs: 1 }, { deadlineMs: 7 }, { ttlMs: 8.64e15 });
@@ -196,7 +199,7 @@ describe('a published task', () => {
     expect(deadlines).toEqual([door.clock.now() + 500, 7, 8.64e15]);
   });
 
-  test('that is refused says what was wrong, and the others of its batch are taken', () => {
+  test('an invalid task is refused with its reason, and the rest of its batch is accepted', () => {
     const door = new Door();
     const known = door.publish(
       { id: 'a', to: '' },
@@ -214,7 +217,7 @@ describe('a published task', () => {
     expect(door.metrics.limits.of('limits.taskBytes').value).toBe(1);
   });
 
-  test('for a mailbox that is full, or a broker that takes nothing, never reaches the log', () => {
+  test('a task for a full mailbox or a draining broker never reaches the log', () => {
     const door = new Door();
     door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
     expect(door.publish({ id: 'a' }).refused).toEqual(['0 exhausted limits.mailboxDepth']);
@@ -224,7 +227,27 @@ describe('a published task', () => {
   });
 });
 
-test('a full mailbox takes nothing, and the others that a batch goes to take theirs', () => {
+test('a task that the guard refuses never reaches the log, even if its id is known', () => {
+  const door = new Door();
+  const checked: string[] = [];
+  door.known = true;
+  door.recipients = [1, 1];
+  door.guard = (mailbox, type, requester) => {
+    checked.push(`${mailbox} ${type} ${requester}`);
+    return mailbox === HERE ? undefined : new HubError('permission', 'not allowed');
+  };
+  const outcome = door.publish(
+    { id: 'forbidden', to: THERE, type: 'ocr', requester: 'asker' },
+    { id: 'allowed', to: HERE, type: 'sum', requester: 'asker' },
+    { id: 'broadcast', to: '*', type: 'news', requester: 'boss' },
+  );
+  expect(checked).toEqual([`${THERE} ocr asker`, `${HERE} sum asker`, '* news boss']);
+  expect(door.appended).toEqual([expect.stringMatching(/: allowed$/)]);
+  door.log.store();
+  expect(outcome.refused).toEqual(['0 permission ', '2 permission ']);
+});
+
+test('a full mailbox refuses its tasks of a batch, and other mailboxes accept theirs', () => {
   const door = new Door();
   door.full = limitReached('limits.mailboxDepth', 'the mailbox is full');
   door.fullMailbox = HERE;
@@ -234,8 +257,8 @@ test('a full mailbox takes nothing, and the others that a batch goes to take the
   expect(door.appended).toEqual([expect.stringContaining('a c')]);
 });
 
-describe('an append', () => {
-  test('that is undecided is tried again, the same under the same id, and holds back what came after it', () => {
+describe('failed appends and full mailboxes', () => {
+  test('an append with an unknown outcome is retried with the same bytes and id, and blocks later appends', () => {
     const door = new Door();
     const known = door.publish({ id: 'a' });
     door.publish({ id: 'b' });
@@ -250,7 +273,7 @@ describe('an append', () => {
   });
 
   test.each([0, -3_600_000])(
-    'that stays undecided is given up, and what came after it goes on (clock set by %d ms)',
+    'an append fails after its retry timeout, and later appends continue (clock set by %d ms)',
     (ms) => {
       const door = new Door();
       const known = door.publish({ id: 'a' });
@@ -266,7 +289,7 @@ describe('an append', () => {
     },
   );
 
-  test('that stays undecided is not waited for twice: what came after it has waited as well', () => {
+  test('an append that queued behind a timed-out one does not get a retry timeout of its own', () => {
     const door = new Door();
     const known = door.publish({ id: 'a' });
     door.clock.advance(1000);
@@ -280,7 +303,7 @@ describe('an append', () => {
     expect(next.refused).toEqual(['0 unavailable ']);
   });
 
-  test('that is said again is not refused: what was accepted is there', () => {
+  test('a republished task is acknowledged even if the log or mailbox is full', () => {
     const door = new Door();
     door.known = true;
     const again = door.publish({ id: 'a' });
@@ -290,7 +313,7 @@ describe('an append', () => {
     expect(door.publish({ id: 'a' }).refused).toEqual([]);
   });
 
-  test('that repeats is refused also if one with its id is there: it may say something else', () => {
+  test('a republished schedule is refused if the log or mailbox is full, because it may have changed', () => {
     const door = new Door();
     door.known = true;
     const task = { id: 'a', repeat: { cron: '0 7 * * *', timeZone: '' } };
@@ -301,7 +324,7 @@ describe('an append', () => {
     expect(door.publish(task).refused).toEqual(['0 exhausted limits.mailboxDepth']);
   });
 
-  test('that is said again while the first is on its way is not refused before that has arrived', () => {
+  test('a task that is republished while the first copy is in flight is not refused before that is stored', () => {
     const door = new Door();
     door.publish({ id: 'a' });
     door.publish({ id: 'b' });
@@ -314,7 +337,7 @@ describe('an append', () => {
     expect(again.refused).toEqual([]);
   });
 
-  test('is neither refused nor done until it is known whether it was accepted before', () => {
+  test('a task for a full mailbox has no outcome until the owner has reported whether its id is known', () => {
     const door = new Door();
     door.full = limitReached('limits.mailboxDepth', 'the mailbox is full', 1000);
     door.asks = true;
@@ -327,7 +350,7 @@ describe('an append', () => {
     expect(published.refused).toEqual(['1 exhausted limits.mailboxDepth', '2 unavailable ']);
   });
 
-  test('that finds the log full is refused at once', () => {
+  test('the tasks of an append are refused at once if the log is full', () => {
     const door = new Door();
     const known = door.publish({ id: 'a' }, { id: 'b' });
     door.log.refuse('exhausted');
@@ -335,8 +358,8 @@ describe('an append', () => {
   });
 });
 
-describe('a broadcast', () => {
-  test('goes once to each shard where somebody listens, under one id, and is done when all have it', () => {
+describe('broadcasts', () => {
+  test('a broadcast is appended under one id to each shard with recipients, and acknowledged when all have stored it', () => {
     const door = new Door();
     door.recipients = [2, 3];
     const known = door.publish({ to: '*' });
@@ -347,14 +370,14 @@ describe('a broadcast', () => {
     expect(known.refused).toEqual([]);
   });
 
-  test('goes in any case to shards where agents may be of whom this broker has not heard yet', () => {
+  test('a broadcast is also appended to shards whose recipient count is not exact', () => {
     const door = new Door();
     door.exact = [true, false];
     const known = door.publish({ to: '*' });
     expect([known.reached, door.appended]).toEqual([[0], [`1: ${known.ids[0]}`]]);
   });
 
-  test('that one shard could not take is refused, once', () => {
+  test('a broadcast that one shard can not store is refused, and counted once', () => {
     const door = new Door();
     door.recipients = [2, 3];
     const known = door.publish({ id: 'news', to: '*' });
@@ -364,7 +387,7 @@ describe('a broadcast', () => {
     expect(door.metrics.refused.of('exhausted').value).toBe(1);
   });
 
-  test('that all shards have accepted before is not refused when it is said again, however full they are', () => {
+  test('a republished broadcast is acknowledged despite a limit only if all shards know it', () => {
     const door = new Door();
     door.recipients = [2, 3];
     door.closed = limitReached('limits.memoryHighWaterBytes', 'there is no memory', 1000);
@@ -381,13 +404,13 @@ describe('a broadcast', () => {
     expect(door.log.appends).toEqual([]);
   });
 
-  test('that reaches nobody says so, and is done', () => {
+  test('a broadcast without recipients is acknowledged with a count of 0', () => {
     const known = new Door().publish({ to: '*' });
     expect([known.reached, known.refused]).toEqual([[0], []]);
   });
 });
 
-test('parcels of another shard travel with the tasks, and their sender is told when they are stored', () => {
+test('outbox messages from another shard are batched with tasks, and acknowledged when stored', () => {
   const door = new Door();
   const told: unknown[] = [];
   door.publish({ id: 'a', to: HERE });
@@ -402,7 +425,7 @@ test('parcels of another shard travel with the tasks, and their sender is told w
   expect(told).toEqual([undefined]);
 });
 
-test('what comes from another cluster is refused if it is larger than anything that is accepted here', () => {
+test('an imported entry is refused if it is much larger than the task size limit', () => {
   const door = new Door();
   const refused: unknown[] = [];
   const bring = (bytes: number): void => {
@@ -417,7 +440,7 @@ test('what comes from another cluster is refused if it is larger than anything t
 });
 
 describe('duplicate checks', () => {
-  test('only the batch with checked tasks waits for the owner, and gets the status of each', () => {
+  test('only a batch with checked tasks waits for the owner, and it gets the status of each', () => {
     const door = new Door();
     const unchecked = door.receive({ id: 'generated' });
     door.checked = [0, 1, 2];
@@ -429,7 +452,7 @@ describe('duplicate checks', () => {
     expect(checked).toMatchObject({ refused: [], duplicates: [true, undefined, false] });
   });
 
-  test('no owner is asked about a record without checked tasks', () => {
+  test('a record without checked tasks causes no duplicate check', () => {
     const door = new Door();
     door.publish({ id: 'a' });
     door.log.store();
