@@ -150,9 +150,9 @@ export class Broker {
     this.cluster = cluster;
     this.log = log;
     this.startedAt = clock.now();
-    const atlas = (this.atlas = ShardMap.plain(log.shards));
+    this.atlas = ShardMap.plain(log.shards);
     const known = new TextCache();
-    const parts = { cluster, log, atlas, clock, random, metrics };
+    const parts = { cluster, log, atlas: this.atlas, clock, random, metrics };
     this.metrics = metrics;
     this.memory = new MemoryWatermark({
       ...parts,

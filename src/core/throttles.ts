@@ -17,7 +17,7 @@ export interface Pace {
   /** How many tasks may run at a time. */
   readonly running: number;
   /** How many tasks may start per period. */
-  readonly starts: readonly Pick<Throttle, 'most' | 'perMs'>[];
+  readonly starts: readonly Omit<Throttle, 'mailboxes'>[];
 }
 
 /** The throttles of a broker. If several match a mailbox, all of them apply. */
@@ -59,7 +59,7 @@ export class Starts {
   private times: number[] = [];
   private from = 0;
 
-  constructor({ most, perMs }: Pick<Throttle, 'most' | 'perMs'>) {
+  constructor({ most, perMs }: Omit<Throttle, 'mailboxes'>) {
     this.most = most;
     this.perMs = perMs;
   }

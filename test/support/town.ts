@@ -26,7 +26,7 @@ export const POOLS: Pools = [
 ];
 export const SHARDS = 5;
 
-/** A task where it is. */
+/** A task and its location. */
 export interface Found {
   readonly id: string;
   readonly mailbox: string;
@@ -35,12 +35,12 @@ export interface Found {
   readonly attempts: number;
 }
 
-/** All shards of two pools, each with an owner, and a way in. */
+/** Two pools with an owner for each shard, and an ingress. */
 export class Town {
   readonly clock = new VirtualClock();
   readonly log = new MemoryLog({ clock: this.clock, shards: SHARDS });
   readonly metrics = new Metrics({ clock: this.clock, taskTypes: 10 });
-  /** What the edge goes by, and what the owners do: one may hear of a change before the other. */
+  /** The shard maps of the gateway and of the owners. Either may learn of a change first. */
   readonly edge = this.atlas();
   readonly owned = this.atlas();
   readonly ingress: Ingress;
@@ -80,7 +80,7 @@ export class Town {
     return new ShardMap({ pools: POOLS, rules: { version: 0, defaultPool: 'default', rules: [] } });
   }
 
-  /** An owner begins with what the log holds. */
+  /** Starts a new owner from the shard's log. */
   start(shard: number): void {
     const { clock, log, metrics, ingress } = this;
     this.owners[shard]?.stop();
@@ -104,11 +104,18 @@ export class Town {
   publish(...tasks: readonly Partial<TaskFields>[]): void {
     const { bytes, ranges } = batchOf(...tasks.map(taskBytes));
     const ticket = new BatchAck(tasks.length, () => {});
-    this.ingress.publish(bytes, ranges, { origin: '', ticket, assigned() {}, recipients() {} });
+    this.ingress.publish(bytes, ranges, {
+      origin: '',
+      namespace: '',
+      guard: () => undefined,
+      ticket,
+      assigned() {},
+      recipients() {},
+    });
     this.clock.advance(5);
   }
 
-  /** Rules change, first for the edge or first for the owners. */
+  /** Changes the placement rules, first for the gateway or first for the owners. */
   place(rules: readonly PlacementRule[], edgeFirst: boolean, between: () => void = () => {}): void {
     const layout = { pools: POOLS, rules: { version: ++this.version, defaultPool: 'default', rules } };
     const changes = [
@@ -124,7 +131,7 @@ export class Town {
     }
   }
 
-  /** A task dies of old age. */
+  /** Dead-letters a task, as retention would. */
   kill(id: string): void {
     for (const owner of this.owners) {
       const { tasks } = owner.state;
@@ -135,7 +142,7 @@ export class Town {
     this.clock.advance(5);
   }
 
-  /** Somebody completes a task. */
+  /** Completes a task, as a worker would. */
   complete(id: string): void {
     for (const owner of this.owners) {
       const { tasks } = owner.state;
@@ -146,7 +153,7 @@ export class Town {
     this.clock.advance(5);
   }
 
-  /** What the edge answers to a cancel call. */
+  /** Cancels a task through the gateway, and returns the outcome. */
   cancel(mailbox: string, id: string): CancelOutcome | undefined {
     const { clock, edge, owners } = this;
     const { cluster } = new Neighbourhood(clock).add('a');

@@ -61,7 +61,7 @@ export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): U
 }
 
 /** Reads the head of a checkpoint from its first part. Throws a RangeError if `bytes` is too short. */
-export function readCheckpointHead(bytes: Uint8Array): Pick<Checkpoint, 'sequence' | 'cut'> {
+export function readCheckpointHead(bytes: Uint8Array): { readonly sequence: number; readonly cut: number } {
   const reader = new ByteReader(bytes);
   return { sequence: reader.f64(), cut: reader.f64() };
 }

@@ -159,20 +159,19 @@ export class Owner implements StateListener {
     });
     this.agenda = new TaskTimers(state, clock, (slots) => this.ring(slots));
     this.lanes = new ReplyQueues({ ...options, state, subscriptions: this.subscriptions });
-    const { ready, subscriptions, decisions, journal, agenda, lanes, catchUp } = this;
-    // Each part takes from these what its own options name.
+    // Each part picks from these the dependencies that its options declare.
     const parts = {
       ...options,
       idKey: this.idKey,
       state,
-      ready,
-      subscriptions,
-      decisions,
-      journal,
-      agenda,
-      lanes,
-      catchUp,
-      standing: new OwnershipCheck({ ...options, journal }),
+      ready: this.ready,
+      subscriptions: this.subscriptions,
+      decisions: this.decisions,
+      journal: this.journal,
+      agenda: this.agenda,
+      lanes: this.lanes,
+      catchUp: this.catchUp,
+      standing: new OwnershipCheck({ ...options, journal: this.journal }),
       look: (mailbox: number) => this.dispatcher.look(mailbox),
     };
     const holders = (this.holders = new LeaseTable({

@@ -100,7 +100,7 @@ export class RelayClient implements LinkListener, Hearer {
     done: (error: HubError | undefined) => void,
   ): void {
     const relayed = this.relayed(session);
-    const settlement = { relayed, shard, bytes, start, end, done, asked: undefined };
+    const settlement: PendingSettlement = { relayed, shard, bytes, start, end, done, asked: undefined };
     this.settlements.add(this.nextCall(), settlement);
   }
 

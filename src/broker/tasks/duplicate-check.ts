@@ -1,5 +1,5 @@
 import type { Clock } from '../../std/clock.ts';
-import type { ReadBarrier } from '../owner/read-barrier.ts';
+import type { HubError } from '../../std/errors.ts';
 import type { Done } from '../../std/done.ts';
 import type { Codec } from '../rpc/method.ts';
 import type { Router, ShardRpc } from '../rpc/router.ts';
@@ -10,7 +10,7 @@ const WORDS = 4;
 /** The part of an owner that answers whether ids are known. */
 export interface Knowing {
   knows(hash: Uint32Array): boolean;
-  readonly catchUp: Pick<ReadBarrier, 'toEnd'>;
+  readonly catchUp: { toEnd(callback: (error: HubError | undefined) => void): void };
 }
 
 interface Asked {
@@ -52,7 +52,7 @@ export class DuplicateCheck {
       waiting.push({ hashes, answer });
       return;
     }
-    const asked = [{ hashes, answer }];
+    const asked: Asked[] = [{ hashes, answer }];
     this.asked.set(shard, asked);
     this.clock.soon(() => {
       this.asked.delete(shard);

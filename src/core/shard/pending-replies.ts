@@ -65,7 +65,7 @@ export class PendingReplies {
   add(id: string, awaited: Awaited): void {
     this.delete(id, awaited.mailbox);
     const share = this.shareOf(awaited.mailbox);
-    const entry = { id, awaited, share, other: this.tasks.get(id), known: true };
+    const entry: Entry = { id, awaited, share, other: this.tasks.get(id), known: true };
     this.tasks.set(id, entry);
     share.queue.push(entry);
     this.change(entry, 1);

@@ -65,7 +65,7 @@ function only(
 }
 
 /** Makes owners truncate their logs as early as possible. */
-const BUSY_UPKEEP = { wasteBytes: 256, checkpointBytes: 512, upkeepMs: 100 };
+const BUSY_UPKEEP: Partial<ClusterPlan> = { wasteBytes: 256, checkpointBytes: 512, upkeepMs: 100 };
 
 const LOST_TAILS = only({ 'lost tail': 1 }, { ...BUSY_UPKEEP, troubleMs: 4000, faultMs: 1500 });
 

@@ -28,7 +28,7 @@ import type { Composed, Surroundings } from './client.ts';
 import { SimClient } from './client.ts';
 import type { ClusterPlan, Fault } from './cluster-plan.ts';
 import { drawCluster, drawHeaps, FAULTS, MANY_IDS } from './cluster-plan.ts';
-import { SimConnection } from './connection.ts';
+import { type ConnectionOptions, SimConnection } from './connection.ts';
 import type { Decision } from './decisions.ts';
 import { watchDecisions } from './decisions.ts';
 import type { Look, Story } from './ledger.ts';
@@ -856,7 +856,7 @@ export class ClusterWorld implements Surroundings {
       this.sites.find(({ name }) => name === client.address) ?? this.sites[random.below(this.sites.length)];
     const node = wanted?.node;
     if (!node) return undefined;
-    const end = {
+    const end: ConnectionOptions = {
       clock,
       random,
       latencyMs,

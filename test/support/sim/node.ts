@@ -1,4 +1,3 @@
-import type { BrokerOptions } from '../../../src/broker/broker.ts';
 import { Broker } from '../../../src/broker/broker.ts';
 import { SessionBalancer } from '../../../src/broker/session-balancer.ts';
 import { BusPeers } from '../../../src/cluster/bus-peers.ts';
@@ -6,9 +5,10 @@ import { Links } from '../../../src/cluster/links.ts';
 import { Membership } from '../../../src/cluster/membership.ts';
 import type { AffinityMode } from '../../../src/core/placement/session-affinity.ts';
 import type { SessionSettings } from '../../../src/api/sessions/session.ts';
-import { LEVEL, Session } from '../../../src/api/sessions/session.ts';
-import { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
-import { ANYBODY, finderOf } from '../admission.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
+import { Session } from '../../../src/api/sessions/session.ts';
+import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
+import { ANYBODY, createAcceptor } from '../admission.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
@@ -18,6 +18,7 @@ import type { SimBus, SimBusEnd } from '../sim-bus.ts';
 import type { SimStore, SimStoreEnd } from '../sim-store.ts';
 import type { SimConnection } from './connection.ts';
 import { Life } from './life.ts';
+import type { ProcessOptions } from './process.ts';
 import type { ReplicatedLog, ReplicatedLogEnd } from './replicated-log.ts';
 
 const STOP_CHECK_MS = 20;
@@ -33,31 +34,18 @@ export interface NodeOptions {
   readonly bus: SimBus;
   readonly store: SimStore;
   readonly log: ReplicatedLog;
-  readonly broker: Pick<
-    BrokerOptions,
-    | 'knownIds'
-    | 'limits'
-    | 'delivery'
-    | 'throttles'
-    | 'abortGraceMs'
-    | 'retention'
-    | 'graceMs'
-    | 'tickMs'
-    | 'tickDecisions'
-    | 'upkeepMs'
-    | 'thrift'
-  >;
+  readonly broker: ProcessOptions['broker'];
   readonly session: SessionSettings;
   readonly steering: AffinityMode;
   /** The delay of messages to and from the log, in milliseconds, and whether the next one is lost. */
   readonly logDelayMs: () => number;
   readonly logLoss: () => boolean;
   readonly applied: (node: Node, shard: number, sequence: number) => void;
-  /** The broker has ended, with an error or because it was told to stop. */
+  /** Called when the broker has stopped, with an error or on request. */
   readonly ended: (node: Node, error: HubError | undefined) => void;
 }
 
-/** A broker's process in a cluster, built like `embedded.ts` and `clustered.ts` do, but without ports. */
+/** A broker process in a cluster, wired like `src/server`, but without ports. */
 export class Node {
   readonly name: string;
   readonly id: string;
@@ -94,7 +82,7 @@ export class Node {
     this.cluster = new Membership({
       ...parts,
       store: this.store,
-      member: { id, address: name, version: '1.0.0', level: LEVEL },
+      member: { id, address: name, version: '1.0.0', level: FEATURE_LEVEL },
       shards: this.log.shards,
       vitals: () => ({ ...this.broker.occupancy.vitals(), ...this.load() }),
     });
@@ -112,9 +100,8 @@ export class Node {
       failed: (error) => options.ended(this, error),
     });
     const { broker } = this;
-    this.door = new SessionAcceptor({
+    this.door = createAcceptor({
       broker,
-      finder: finderOf(broker),
       clock: life,
       random,
       settings: session,
@@ -137,7 +124,7 @@ export class Node {
     for (const session of this.broker.sessions.values()) if (session instanceof Session) yield session;
   }
 
-  /** Accepts a client's connection. Returns false if nobody listens. */
+  /** Accepts a client's connection. Returns false if the broker is not listening. */
   accept(connection: SimConnection): boolean {
     if (this.life.over || this.broker.phase === 'starting' || this.broker.phase === 'stopped') return false;
     this.connections.add(connection);
@@ -147,7 +134,7 @@ export class Node {
       write: (frame: Buffer) => connection.write(frame),
       end: (error?: HubError) => connection.end(error),
     };
-    connection.accepted(this.door.enter(transport, ANYBODY));
+    connection.accepted(this.door.accept(transport, ANYBODY));
     return true;
   }
 
@@ -173,7 +160,7 @@ export class Node {
     this.broker.evacuate('the broker is draining', deadlineMs);
   }
 
-  /** Stops gracefully, like `Embedded.stop`. */
+  /** Stops gracefully, like `RunningServer.stop`. */
   stop(deadlineMs: number): void {
     const { broker, life, options } = this;
     if (this.stopping || !this.serves) return;

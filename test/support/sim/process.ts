@@ -2,10 +2,11 @@ import { Broker } from '../../../src/broker/broker.ts';
 import type { BrokerOptions } from '../../../src/broker/broker.ts';
 import { LocalCluster } from '../../../src/cluster/local.ts';
 import type { SessionSettings } from '../../../src/api/sessions/session.ts';
-import { LEVEL, Session } from '../../../src/api/sessions/session.ts';
-import { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
+import { Session } from '../../../src/api/sessions/session.ts';
+import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
 import type { Log } from '../../../src/log/log.ts';
-import { ANYBODY, finderOf } from '../admission.ts';
+import { ANYBODY, createAcceptor } from '../admission.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { Clock, Random } from '../../../src/std/clock.ts';
 import type { HubError } from '../../../src/std/errors.ts';
@@ -29,9 +30,9 @@ export interface ProcessOptions {
   readonly session: SessionSettings;
   /** Opens the log, or creates it. */
   readonly open: (life: Life, done: (error: HubError | undefined, log: Log | undefined) => void) => void;
-  /** The broker serves. */
+  /** Called when the broker is ready. */
   readonly ready: (life: Life) => void;
-  /** The broker has ended, with an error or because it was told to stop. */
+  /** Called when the broker has stopped, with an error or on request. */
   readonly ended: (error: HubError | undefined) => void;
 }
 
@@ -72,7 +73,7 @@ export function smallBroker(graceMs: number, keptMs: number) {
   };
 }
 
-/** A broker's process, built like `embedded.ts` does, but without ports. */
+/** A broker process, wired like `src/server`, but without ports. */
 export class Process {
   readonly life: Life;
   broker: Broker | undefined;
@@ -108,7 +109,7 @@ export class Process {
           address: '',
           joinedAt: clock.now(),
           version: '',
-          level: LEVEL,
+          level: FEATURE_LEVEL,
           draining: false,
           pool: 'default',
         },
@@ -123,9 +124,8 @@ export class Process {
       failed: ended,
     });
     const { broker } = this;
-    this.door = new SessionAcceptor({
+    this.door = createAcceptor({
       broker,
-      finder: finderOf(broker),
       clock,
       random,
       settings: session,
@@ -148,7 +148,7 @@ export class Process {
     for (const session of this.broker?.sessions.values() ?? []) if (session instanceof Session) yield session;
   }
 
-  /** Accepts a client's connection. Returns false if nobody listens. */
+  /** Accepts a client's connection. Returns false if the broker is not listening. */
   accept(connection: SimConnection): boolean {
     if (!this.door || this.life.over || this.broker?.phase !== 'ready') return false;
     this.connections.add(connection);
@@ -158,7 +158,7 @@ export class Process {
       write: (frame: Buffer) => connection.write(frame),
       end: (error?: HubError) => connection.end(error),
     };
-    connection.accepted(this.door.enter(transport, ANYBODY));
+    connection.accepted(this.door.accept(transport, ANYBODY));
     return true;
   }
 
@@ -168,7 +168,7 @@ export class Process {
     for (const connection of this.connections) connection.orphan(clientsLearnMs());
   }
 
-  /** Stops gracefully, like `Embedded.stop`. */
+  /** Stops gracefully, like `RunningServer.stop`. */
   stop(deadlineMs: number): void {
     const { broker, life, options } = this;
     if (this.stopping || !broker || broker.phase !== 'ready') return;

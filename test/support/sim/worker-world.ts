@@ -11,7 +11,7 @@ import { writeTask } from '../../../src/wire/native/task.ts';
 import { VirtualClock } from '../clock.ts';
 import { SeededRandom } from '../random.ts';
 import type { SimClient, Surroundings } from './client.ts';
-import { SimConnection } from './connection.ts';
+import { type ConnectionOptions, SimConnection } from './connection.ts';
 import { Broken, Ledger, NOTHING_BETWEEN } from './ledger.ts';
 import { Process, smallBroker } from './process.ts';
 import type { Tap } from './shadows.ts';
@@ -22,7 +22,7 @@ const GRACE_MS = 10_000;
 const BACKOFF = { backoffInitialMs: 1000, backoffMaxMs: 60_000 };
 const MAX_ATTEMPTS = 5;
 
-/** What a seed decides about the broker. */
+/** The broker's parameters that are drawn from the seed. */
 interface BrokerPlan {
   readonly shards: number;
   readonly throttles?: Throttles;
@@ -69,7 +69,15 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
   dial(client: SimClient): SimConnection | undefined {
     const { clock, random, ledger, process } = this;
     const { life } = process;
-    const end = { clock, random, latencyMs: 2, stallMs: 0, observer: ledger, broker: 'sim', life };
+    const end: ConnectionOptions = {
+      clock,
+      random,
+      latencyMs: 2,
+      stallMs: 0,
+      observer: ledger,
+      broker: 'sim',
+      life,
+    };
     const connection = new SimConnection(client.name, client, end);
     return process.accept(connection) ? connection : undefined;
   }
@@ -86,13 +94,15 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
     ranges.add(0, writer.length);
     this.process.broker!.ingress.publish(writer.take(), ranges, {
       origin: '',
+      namespace: '',
+      guard: () => undefined,
       ticket: new BatchAck(1, () => ledger.answered(id, undefined)),
       assigned: () => {},
       recipients: () => {},
     });
   }
 
-  // ── The broker ───────────────────────────────────────────────────────────────────────────────
+  // The broker
 
   protected crash(): void {
     this.trace('*** the broker dies');
@@ -139,7 +149,7 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements Surroundin
     return { ms: 0, lost: false };
   }
 
-  // ── What these clients never do ──────────────────────────────────────────────────────────────
+  // Actions that these clients never take
 
   compose(): never {
     throw new Broken('workers publish nothing');

@@ -20,7 +20,7 @@ import { SeededRandom } from '../random.ts';
 import { SimStorage } from '../sim-storage.ts';
 import type { Composed, Surroundings } from './client.ts';
 import { SimClient } from './client.ts';
-import { SimConnection } from './connection.ts';
+import { type ConnectionOptions, SimConnection } from './connection.ts';
 import { watchDecisions } from './decisions.ts';
 import type { Look, Story } from './ledger.ts';
 import { Broken, Ledger, NOTHING_BETWEEN } from './ledger.ts';
@@ -373,7 +373,15 @@ export class World implements Surroundings, Tap {
     const { process } = this;
     if (!process) return undefined;
     const { life } = process;
-    const end = { clock, random, latencyMs, stallMs, observer: ledger, broker: 'sim', life };
+    const end: ConnectionOptions = {
+      clock,
+      random,
+      latencyMs,
+      stallMs,
+      observer: ledger,
+      broker: 'sim',
+      life,
+    };
     const connection = new SimConnection(client.name, client, end);
     if (!process.accept(connection)) return undefined;
     this.connections = this.connections.filter((one) => one.open);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import fc from 'fast-check';
-import { Starts, Throttles } from '../../../src/core/throttles.ts';
+import { type Pace, Starts, Throttles } from '../../../src/core/throttles.ts';
 
 describe('throttles', () => {
   const throttles = new Throttles([
@@ -10,7 +10,7 @@ describe('throttles', () => {
     { mailboxes: 'billing', most: 0, perMs: 0 },
   ]);
 
-  test.each([
+  test.each<[string, Pace | undefined]>([
     ['type:ocr', { running: 50, starts: [] }],
     ['type:gpt-4', { running: 5, starts: [{ most: 60, perMs: 60_000 }] }],
     ['billing', { running: 0, starts: [] }],
@@ -18,7 +18,7 @@ describe('throttles', () => {
     ['reply:billing', undefined],
   ])('all throttles that match %s apply', (mailbox, pace) => {
     if (pace === undefined) expect(throttles.of(mailbox)).toBeUndefined();
-    else expect(throttles.of(mailbox)).toMatchObject(pace);
+    else expect(throttles.of(mailbox)).toMatchObject({ ...pace });
   });
 
   test('a throttle applies to each partition of a capability, and in each namespace', () => {

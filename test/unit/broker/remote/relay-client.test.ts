@@ -278,7 +278,11 @@ test('deliveries before the owner has answered the latest reconcile call are ign
   const bench = new Bench();
   const got: number[] = [];
   const seat = () => undefined;
-  const session = { ...SESSION, seat, deliver: ({ lease }: Delivery) => got.push(lease!.order) };
+  const session: LocalSession = {
+    ...SESSION,
+    seat,
+    deliver: ({ lease }: Delivery) => got.push(lease!.order),
+  };
   const lease = { shard: 0, order: 5, tag: 7, delivery: 1, epoch: 1, slot: 3 };
   const owner = new FakeOwner('b', bench.relay);
   bench.relay.reconcile(session, 0, [lease]);
