@@ -18,7 +18,7 @@ const PACKAGES = [
   { name: 'agenthub-client', folder: 'packages/client', sdk: 'agenthub-client' },
 ];
 const STALE_FILE = 'dist/stale.js';
-const NODE_20_REFUSAL = /needs Node 24 or newer.* 20\./;
+const NODE_20_REFUSAL = /needs Node 24(\.3)? or newer.* 20\./;
 
 let project: Sandbox;
 const installed = (name: string, file: string): string => join(project.dir, 'node_modules', name, file);
