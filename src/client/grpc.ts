@@ -161,7 +161,8 @@ class GrpcLink implements Link {
 /** The `authorization` header for a token. Tokens read from a file often end with a line break, which is removed. */
 function authorization(token: string | undefined): string | undefined {
   if (token === undefined) return undefined;
-  const header = `Bearer ${token.trim()}`;
+  // HTTP/2 drops a header that ends with a space, so an empty token would count as no token.
+  const header = `Bearer ${token.trim()}`.trimEnd();
   if (/^[ -~]*$/.test(header)) return header;
   // The message must not contain the token, because errors are logged.
   throw new HubError('invalid', 'the token contains invalid characters', { field: 'token' });
