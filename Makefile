@@ -70,7 +70,8 @@ sim: install ## Simulate brokers and clusters with faults: make sim SEEDS=100000
 	@$(OWN) exec $(JEST) test/sim/$(SIM)
 
 chaos: install nats-server ## Kill real brokers and NATS servers under load and count what is lost: make chaos DURATION=1h SEED=3
-	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/chaos
+	@$(OWN) MOMENTS=$${MOMENTS:-100} CLUSTER_MOMENTS=$${CLUSTER_MOMENTS:-15} \
+	  exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/chaos
 
 operator-test: install kube-apiserver ## Test the operator on a real API server, with faults
 	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
