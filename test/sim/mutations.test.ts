@@ -198,12 +198,13 @@ const BUGS: Record<string, () => () => void> = {
       'read',
       (self: TappedLog, original, [shard, from, reader]: [number, number, LogReader]) => {
         const { last } = self.extent(shard);
-        return original(shard, from, {
+        const skipping: LogReader = {
           ...reader,
-          record: (sequence: number, subject: 'tasks' | 'owner', bytes: Uint8Array) => {
+          record: (sequence, subject, bytes) => {
             if (sequence !== last) reader.record(sequence, subject, bytes);
           },
-        });
+        };
+        return original(shard, from, skipping);
       },
     ),
   'credit is ignored': () => replace(Consumer, 'window', () => 1000),

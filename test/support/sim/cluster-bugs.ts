@@ -130,12 +130,13 @@ export const CLUSTER_BUGS: Readonly<Record<string, ClusterBug>> = {
         'read',
         (self: ReplicatedLogEnd, original, [shard, from, reader]: [number, number, LogReader]) => {
           const { last } = self.extent(shard);
-          return original(shard, from, {
+          const skipping: LogReader = {
             ...reader,
-            record: (...[sequence, subject, bytes]: Parameters<LogReader['record']>) => {
+            record: (sequence, subject, bytes) => {
               if (sequence !== last) reader.record(sequence, subject, bytes);
             },
-          });
+          };
+          return original(shard, from, skipping);
         },
       ),
     hint: 1,
