@@ -52,9 +52,14 @@ async function measured(count: number): Promise<Cost> {
     const ip = request.socket.localAddress ?? '';
     const token = request.headers.authorization;
     const workloads = networks.get(ip.split('.').slice(0, 2).join('.'));
-    if (workloads === undefined || request.url !== '/capacity') return void response.writeHead(404).end();
-    workloads.capacity({ ip, port: PORTS.http, token }).then(
-      (capacity) => response.end(writeCapacity(capacity)),
+    if (workloads === undefined) return void response.writeHead(404).end();
+    const pod = { ip, port: PORTS.http, token };
+    const body =
+      request.url === '/drain'
+        ? workloads.drainStatus(pod).then((status) => JSON.stringify(status))
+        : workloads.capacity(pod).then(writeCapacity);
+    body.then(
+      (text) => response.end(text),
       () => response.writeHead(503).end(),
     );
   });
